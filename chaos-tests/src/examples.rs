@@ -1,11 +1,10 @@
 //! The applications of `deploy/examples`: their packages, their processes, and what they want Sojourn to know.
 
-use crate::{
-    admin::set_settings,
-    process::{Child, Launch, Region, free_addresses, run, tool, wait_until, workspace},
-};
 use anyhow::Context;
 use parking_lot::Mutex;
+use sojourn_test_kit::{
+    Child, Launch, client::admin::set_settings, cluster::Region, free_addresses, run, tool, wait_until, workspace,
+};
 use std::{
     ffi::OsStr,
     fs,

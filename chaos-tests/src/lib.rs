@@ -1,6 +1,5 @@
 //! Shows what Sojourn survives and how fast it is.
 
-pub mod admin;
 pub mod compare;
 pub mod examples;
 pub mod faults;
@@ -9,8 +8,6 @@ pub mod fuzz;
 pub mod load;
 pub mod migration;
 pub mod peers;
-pub mod process;
-pub mod resp;
 pub mod scale;
 pub mod sites;
 pub mod upgrade;

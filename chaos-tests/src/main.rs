@@ -1,7 +1,7 @@
 //! `chaos-tests`: what Sojourn survives.
 
 use clap::{Parser, Subcommand};
-use sojourn_chaos_tests::process::workspace;
+use sojourn_test_kit::workspace;
 use std::{
     env,
     os::unix::process::CommandExt,

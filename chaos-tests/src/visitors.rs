@@ -4,15 +4,18 @@
 //! log out in the end, or are logged out by an operator. Three things must never happen: an acknowledged visit is missing, a
 //! session that was ended is there again, a user is logged out.
 
-use crate::{
-    admin::{self, ASK_TIMEOUT},
-    load::Done,
-    process::{Node, wait_until},
-    resp::{Client, Reply, is_for_now, said, text},
-};
+use crate::load::Done;
 use anyhow::{Context, ensure};
 use parking_lot::Mutex;
 use sojourn_cluster::region::backend::REQUEST_TIMEOUT;
+use sojourn_test_kit::{
+    client::{
+        admin::{self, ASK_TIMEOUT},
+        resp::{Client, Reply, is_for_now, said, text},
+    },
+    cluster::Node,
+    wait_until,
+};
 use std::{
     collections::BTreeSet,
     fmt, mem,

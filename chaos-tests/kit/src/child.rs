@@ -73,7 +73,7 @@ impl Launch {
         Ok(())
     }
 
-    fn log(&self) -> PathBuf {
+    pub(crate) fn log(&self) -> PathBuf {
         self.directory.join(format!("{}.log", self.name))
     }
 
@@ -186,8 +186,13 @@ impl Child {
     /// # Errors
     /// It did not end in time, or with a failure.
     pub fn terminate(&mut self, timeout: Duration) -> anyhow::Result<()> {
+        self.stop_with(Signal::TERM, timeout)
+    }
+
+    /// As [`Child::terminate`], with another signal.
+    pub(crate) fn stop_with(&mut self, signal: Signal, timeout: Duration) -> anyhow::Result<()> {
         let ended = pidfd_open(Pid::from_child(&self.process), PidfdFlags::empty())?;
-        self.signal(Signal::TERM)?;
+        self.signal(signal)?;
         let timeout = Timespec { tv_sec: i64::try_from(timeout.as_secs())?, tv_nsec: timeout.subsec_nanos().into() };
         if poll(&mut [PollFd::new(&ended, PollFlags::IN)], Some(&timeout))? == 0 {
             bail!("{} does not end when asked to:\n{}", self.name(), self.tail());

@@ -1,14 +1,16 @@
-//! What all tests with real servers need: processes that always end, ports, patience, and regions in the test's own process.
+//! What all tests with real servers need: processes that always end, ports, clusters and their clients.
 //!
 //! Nothing started here outlives this process: a [`Child`] is killed when it is dropped, and the kernel kills it when this
 //! process dies in any other way.
 
 mod child;
+#[cfg(feature = "cluster")]
+pub mod client;
+#[cfg(feature = "cluster")]
+pub mod cluster;
 mod http;
 mod ports;
 mod programs;
-#[cfg(feature = "region")]
-pub mod region;
 pub mod released;
 pub mod servers;
 mod usage;

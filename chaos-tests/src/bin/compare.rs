@@ -8,8 +8,8 @@ use sojourn_chaos_tests::{
     compare::{AppPlan, Part, Plan, compare, compare_app},
     figures::{save, tell},
     peers::Store,
-    process::{Profile, sojourn_binary},
 };
+use sojourn_test_kit::cluster::{Profile, sojourn_binary};
 use std::{
     io::{Write, stderr, stdout},
     path::PathBuf,

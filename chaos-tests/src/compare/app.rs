@@ -5,9 +5,9 @@
 use crate::{
     examples::{Shop, name_users, start},
     peers::{Running, Servers, Store},
-    process::{Child, run},
 };
 use anyhow::Context;
+use sojourn_test_kit::{Child, run};
 use std::{
     net::SocketAddr,
     path::{Path, PathBuf},

@@ -10,10 +10,13 @@ use super::Plan;
 use crate::{
     figures::median,
     load::{Keys, Load, Operation, Target, fill},
-    process::{Node, Region, RegionOptions, context_switches, cpu_times},
 };
 use anyhow::{Context, bail};
 use serde::Serialize;
+use sojourn_test_kit::{
+    cluster::{Node, Region, Spec},
+    context_switches, cpu_times,
+};
 use std::{collections::BTreeMap, ffi::OsString, time::Duration};
 
 const CONNECTIONS: usize = 64;
@@ -68,7 +71,7 @@ pub struct Cost {
 }
 
 pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Vec<Budget>> {
-    let region = Region::start(&RegionOptions { shards: 1, place: plan.place.clone(), ..RegionOptions::default() })?;
+    let region = Region::start(&Spec { shards: 1, place: plan.place.clone(), ..Spec::default() })?;
     fill(&Target::of(&region), 0..SESSIONS, VALUE_BYTES, CONNECTIONS).with_context(|| region.tails())?;
     let mut loads: Vec<(Operation, &Route, Vec<[Cost; 3]>)> = Vec::new();
     for operation in [Operation::Update, Operation::Get] {

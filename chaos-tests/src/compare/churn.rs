@@ -5,11 +5,10 @@ use super::{Plan, join, restart};
 use crate::{
     load::{Delays, Going, Keys, Load, Operation, Protocol, Target, Values, fill_staggered, steady},
     peers::{Servers, Store},
-    process::Region,
-    resp::Reply,
 };
 use anyhow::{Context, bail, ensure};
 use serde::Serialize;
+use sojourn_test_kit::{client::resp::Reply, cluster::Region};
 use std::{thread::sleep, time::Instant};
 
 const VALUE_BYTES: usize = 150;

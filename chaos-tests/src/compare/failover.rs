@@ -8,12 +8,12 @@ use crate::{
     figures::median,
     load::{Connection, EtcdRole, KEY_BYTES, Operation, Target, etcd_role, key_of, runtime},
     peers::{Running, Servers, Store},
-    process::{Child, until_done},
 };
 use anyhow::{Context, bail};
 use futures::future::{join_all, select_ok, try_join_all};
 use rustix::process::Signal;
 use serde::Serialize;
+use sojourn_test_kit::{Child, until_done};
 use std::{
     collections::BTreeMap,
     time::{Duration, Instant},

@@ -4,14 +4,13 @@
 
 use super::{Plan, rates::fill};
 use crate::{
-    admin::is_spread,
     load::{DELAYED_MS, Delays, Going, Keys, Load, Operation, steady},
     peers::{Servers, Store},
-    process::{Region, Usage, forget_peak},
 };
 use anyhow::{Context, bail};
 use serde::Serialize;
 use sojourn_admin::api::Status;
+use sojourn_test_kit::{Usage, client::admin::is_spread, cluster::Region, forget_peak};
 use std::{
     ops::Range,
     thread::sleep,

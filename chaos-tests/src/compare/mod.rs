@@ -20,9 +20,9 @@ pub use app::{AppPlan, compare_app};
 pub use plan::{Part, Plan};
 pub use report::Report;
 
-use crate::process::{Profile, sojourn_binary};
 use anyhow::Context;
 use serde::Serialize;
+use sojourn_test_kit::cluster::{Profile, sojourn_binary};
 
 /// A store that takes part.
 #[derive(Clone, Debug, Serialize)]

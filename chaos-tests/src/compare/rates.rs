@@ -5,10 +5,10 @@ use crate::{
     figures::median,
     load::{self, Keys, Load, Measured, Operation},
     peers::{Running, Store},
-    process::Usage,
 };
 use anyhow::Context;
 use serde::Serialize;
+use sojourn_test_kit::Usage;
 use std::collections::BTreeMap;
 
 /// Connections that fill a store with sessions.

@@ -4,11 +4,10 @@ use super::{Plan, rates::fill};
 use crate::{
     load::key_of,
     peers::{Servers, Store},
-    process::Region,
-    resp::Reply,
 };
 use anyhow::{bail, ensure};
 use serde::Serialize;
+use sojourn_test_kit::{client::resp::Reply, cluster::Region};
 use std::time::Instant;
 
 const VALUE_BYTES: usize = 512;

@@ -4,10 +4,10 @@ use super::Plan;
 use crate::{
     figures::median,
     load::{Keys, Load, Login, Operation, Protocol, Target, fill},
-    process::{PASSWORD, RegionOptions, SecuredRegion, USER},
 };
 use anyhow::Context;
 use serde::Serialize;
+use sojourn_test_kit::cluster::{PASSWORD, SecuredRegion, Spec, USER};
 use std::{path::Path, sync::Arc};
 use tokio_rustls::{
     TlsConnector,
@@ -32,7 +32,7 @@ pub struct Secured {
 }
 
 pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Secured> {
-    let secured = SecuredRegion::start(&RegionOptions { place: plan.place.clone(), ..RegionOptions::default() })?;
+    let secured = SecuredRegion::start(&Spec { place: plan.place.clone(), ..Spec::default() })?;
 
     let login = Login { user: USER, password: PASSWORD, tls: trusting(&secured.authority())? };
     let plain = Target::of(&secured.region);

@@ -4,10 +4,10 @@ use super::Plan;
 use crate::{
     figures::median,
     peers::{Running, Servers, Store},
-    process::{self, workspace},
 };
 use anyhow::{Context, ensure};
 use serde::Serialize;
+use sojourn_test_kit::workspace;
 use std::{
     env,
     path::{Path, PathBuf},
@@ -71,7 +71,7 @@ fn turn(program: &Path, running: &Running, request: &str, plan: &Plan) -> anyhow
         Servers::Processes(_) => ("redis", running.target.addresses[0]),
     };
     let seconds = plan.measured.as_secs_f64().to_string();
-    let out = process::run(Command::new(program).args([store, &address.to_string(), &seconds, request]))
+    let out = sojourn_test_kit::run(Command::new(program).args([store, &address.to_string(), &seconds, request]))
         .with_context(|| running.failed())?;
     let figures: Vec<f64> = out.split_whitespace().filter_map(|figure| figure.parse().ok()).collect();
     figures.try_into().ok().with_context(|| format!("the web application says {out:?}"))

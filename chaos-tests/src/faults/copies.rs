@@ -1,9 +1,12 @@
 //! Watches how long it takes until what was written in one region is read in another.
 
-use crate::{
-    admin::ASK_TIMEOUT,
-    process::{Node, wait_until},
-    resp::{Client, Reply, text},
+use sojourn_test_kit::{
+    client::{
+        admin::ASK_TIMEOUT,
+        resp::{Client, Reply, text},
+    },
+    cluster::Node,
+    wait_until,
 };
 use std::{
     net::SocketAddr,

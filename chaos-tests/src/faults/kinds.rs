@@ -1,17 +1,21 @@
 //! The faults, and the planned moves.
 
 use super::{NODES, REGIONS, Stage};
-use crate::{
-    admin::{self, AGREED_MAX},
-    figures::tell,
-    process::{Region, Request, until_done},
-    resp::Reply,
-};
+use crate::figures::tell;
 use anyhow::ensure;
 use rand::Rng;
 use rustix::process::Signal;
 use serde::Serialize;
 use sojourn_admin::api::{DrainRegion, FailBack, FailOver, MoveSession, Transfer};
+use sojourn_test_kit::{
+    Request,
+    client::{
+        admin::{self, AGREED_MAX},
+        resp::Reply,
+    },
+    cluster::Region,
+    until_done,
+};
 use std::time::Duration;
 
 /// How long a link is cut, in seconds: longer than a lease.
@@ -121,7 +125,7 @@ fn fill_disk(stage: &mut Stage, name: &'static str, _: Place) -> anyhow::Result<
 
 fn transfer(stage: &Stage, at: Place) -> anyhow::Result<()> {
     let region = &stage.world.regions()[at.region];
-    let to = region.nodes()[at.node].name(region);
+    let to = region.nodes()[at.node].name.clone();
     let groups = region.status()?.groups;
     let shard = groups.into_iter().find(|group| group.slots.is_some() && group.leader.as_ref() != Some(&to));
     shard.map_or(Ok(()), |shard| post(region, "/v1/groups/transfer", &Transfer { group: shard.group, to }))

@@ -11,7 +11,6 @@ mod small_disk;
 
 use crate::{
     figures::tell,
-    process::{Region, RegionOptions, World, released, sojourn_binary},
     upgrade::finalize,
     visitors::{Counts, LogoutWay, Visitors},
 };
@@ -21,6 +20,10 @@ use copies::Copies;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
 use report::Report;
 use small_disk::SmallDisk;
+use sojourn_test_kit::{
+    cluster::{Cluster, Region, Spec, sojourn_binary},
+    released,
+};
 use std::{
     collections::BTreeSet,
     io::{Write, stdout},
@@ -59,7 +62,7 @@ struct Stage {
     // Before the world: they end first.
     visitors: Vec<Visitors>,
     copies: Copies,
-    world: World,
+    world: Cluster,
     /// That of the last node of the last region.
     small_disk: Option<SmallDisk>,
     report: Report,
@@ -79,8 +82,8 @@ pub fn run(args: &FaultsArgs) -> anyhow::Result<()> {
     if !is_upgrade {
         tell("SOJOURN_RELEASED is not set: nodes are restarted instead of upgraded");
     }
-    let region = RegionOptions { program, nodes: NODES, ..RegionOptions::default() };
-    let world = World::start(&region, Duration::from_millis(args.delay_ms))?;
+    let region = Spec { program, nodes: NODES, ..Spec::default() };
+    let world = Cluster::start(&region.in_three_regions(Duration::from_millis(args.delay_ms)))?;
     let mut stage = Stage::set(world, small_disk)?;
     let played = stage.restart_all(is_upgrade).and_then(|()| stage.play(args)).and_then(|()| stage.look_at_all());
     writeln!(stdout(), "{}", stage.report)?;
@@ -88,7 +91,7 @@ pub fn run(args: &FaultsArgs) -> anyhow::Result<()> {
 }
 
 impl Stage {
-    fn set(world: World, small_disk: Option<SmallDisk>) -> anyhow::Result<Self> {
+    fn set(world: Cluster, small_disk: Option<SmallDisk>) -> anyhow::Result<Self> {
         let asked = |region: usize| &world.regions()[region % REGIONS].nodes()[..ASKED];
         let routes = (0..REGIONS).flat_map(|home| [[asked(home), asked(home)], [asked(home), asked(home + 1)]]);
         let visit = |(route, first)| Visitors::travelling(first..first + USERS, route, LogoutWay::PLAIN);

@@ -1,8 +1,8 @@
 //! A disk in memory that can be filled. Only this process and what it starts see it, and it ends with them.
 
-use crate::process::run;
 use anyhow::Context;
 use rustix::thread::{UnshareFlags, unshare_unsafe};
+use sojourn_test_kit::run;
 use std::{fs, io::Write, os::unix::fs::symlink, path::Path, process::Command};
 use tempfile::{NamedTempFile, TempDir};
 

@@ -6,7 +6,7 @@ use super::{
     mutation::Mutator,
     targets::Target,
 };
-use crate::process::cpu_times;
+use sojourn_test_kit::cpu_times;
 use std::{
     fs, io,
     path::PathBuf,

@@ -6,11 +6,11 @@ use super::{
     target::{Connection, Operation, Target},
     values::Values,
 };
-use crate::process::usage;
 use anyhow::{bail, ensure};
 use futures::future::try_join_all;
 use hdrhistogram::Histogram;
 use rand::{SeedableRng, rngs::SmallRng};
+use sojourn_test_kit::usage;
 use std::{
     cell::{Cell, RefCell},
     ops::Range,

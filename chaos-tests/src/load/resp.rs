@@ -5,8 +5,8 @@ use super::{
     net::connect,
     target::{Confirm, Refused},
 };
-use crate::resp::{Glance, encode, glance, is_for_now};
 use anyhow::{bail, ensure};
+use sojourn_test_kit::client::resp::{Glance, encode, glance, is_for_now};
 use std::{fmt, net::SocketAddr};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},

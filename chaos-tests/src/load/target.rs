@@ -6,7 +6,7 @@ use super::{
     nats::NatsConnection,
     resp::{Login, RespConnection},
 };
-use crate::process::Region;
+use sojourn_test_kit::cluster::Region;
 use std::{net::SocketAddr, time::Duration};
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;

@@ -13,13 +13,15 @@ pub use old_store::{OldStore, StoreKind};
 
 use crate::{
     figures::tell,
-    process::{Region, RegionOptions},
-    resp::Client,
     visitors::{LogoutWay, Report, Visitors},
 };
 use anyhow::Context;
 use clap::Parser;
 use operator::Operator;
+use sojourn_test_kit::{
+    client::resp::Client,
+    cluster::{Region, Spec},
+};
 use std::{
     io::{Write, stdout},
     time::Duration,
@@ -128,7 +130,7 @@ pub fn run(args: &MigrateArgs) -> anyhow::Result<()> {
 /// See [`run`]; broken promises are in the report.
 pub fn migrate(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Report> {
     let mut store = OldStore::start(plan.from)?;
-    let mut region = Region::start(&RegionOptions::default())?;
+    let mut region = Region::start(&Spec::default())?;
     (0..SLEEPERS).try_for_each(|user| store.add(&format!("sleeper-{user}"), SESSION, LIFETIME))?;
     let operator = Operator::new(&region);
     operator.begin(&store.url())?;

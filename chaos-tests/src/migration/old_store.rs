@@ -1,17 +1,16 @@
 //! The server from which sessions move, and how the application's own library would see them there.
 
-use crate::{
-    load::runtime,
-    process::{
-        PATIENCE, run,
-        servers::{self, Server},
-        tool, until_done,
-    },
-    resp::Client,
-};
+use crate::load::runtime;
 use anyhow::Context;
 use clap::ValueEnum;
 use sojourn_stores::{Found, SessionStore, StoreSettings, StoredSession};
+use sojourn_test_kit::{
+    PATIENCE,
+    client::resp::Client,
+    run,
+    servers::{self, Server},
+    tool, until_done,
+};
 use std::{
     net::SocketAddr,
     process::Command,

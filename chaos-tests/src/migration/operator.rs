@@ -1,11 +1,13 @@
 //! Moves the migration from phase to phase as an operator does, through whichever node answers.
 
-use crate::{
-    admin::{self, DEFAULT_NAMESPACE},
-    process::{Region, Request, until_done, wait_until},
-};
 use anyhow::{Context, ensure};
 use sojourn_admin::api::{AdvanceMigration, BeginMigration, MigrationStatus, RollBack};
+use sojourn_test_kit::{
+    Request,
+    client::admin::{self, DEFAULT_NAMESPACE},
+    cluster::Region,
+    until_done, wait_until,
+};
 use std::{net::SocketAddr, time::Duration};
 
 /// The namespace that Redis clients use without a password.

@@ -1,11 +1,12 @@
 //! A Redis with a replica, behind Sentinel.
 
-use crate::{
-    process::{PATIENCE, until_done},
-    resp::{Client, Reply},
-};
 use anyhow::{Context, ensure};
-use sojourn_test_kit::servers::{self, Server};
+use sojourn_test_kit::{
+    PATIENCE,
+    client::resp::{Client, Reply, text},
+    servers::{self, Server},
+    until_done,
+};
 use std::fs;
 
 /// The servers end when this is dropped.
@@ -52,7 +53,7 @@ impl ReplicatedRedis {
         let former = self.servers[self.primary].address;
         self.primary = 1 - self.primary;
         until_done("the former primary to be a replica", PATIENCE, || {
-            let info = crate::resp::text(&Client::connect(former, PATIENCE)?.say("INFO replication")?);
+            let info = text(&Client::connect(former, PATIENCE)?.say("INFO replication")?);
             ensure!(info.is_some_and(|info| info.contains("master_link_status:up")), "it is not yet");
             Ok(())
         })

@@ -5,11 +5,11 @@
 
 use super::{SESSION, SLEEPERS, missing, operator::Operator, sentinel::ReplicatedRedis};
 use crate::{
-    process::{RegionOptions, World},
     visitors::{Counts, LogoutWay, Report, Visitors},
     world::losses::operator::Operator as RegionOperator,
 };
 use anyhow::Context;
+use sojourn_test_kit::cluster::{Cluster, Spec};
 use std::time::Duration;
 
 /// One way between two regions.
@@ -50,7 +50,7 @@ const STEPS: [Step; 12] = {
 /// A program is missing, or the migration does not go on. Broken promises are in the report.
 pub fn migrate(nodes: usize, users: usize, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Report> {
     let mut store = ReplicatedRedis::start()?;
-    let mut world = World::start(&RegionOptions { nodes, shards: 2, ..RegionOptions::default() }, DELAY)?;
+    let mut world = Cluster::start(&Spec { nodes, shards: 2, ..Spec::default() }.in_three_regions(DELAY))?;
     let mut redis = store.connect()?;
     (0..SLEEPERS).try_for_each(|user| redis.say(&format!("SET sess:sleeper-{user} {SESSION} EX 7200")).map(drop))?;
     let [na, eu, _] = world.regions() else { anyhow::bail!("a world has three regions") };

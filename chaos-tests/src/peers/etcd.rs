@@ -1,11 +1,9 @@
 //! etcd: three members. It syncs its log before it answers; that cannot be turned off but by `--unsafe-no-fsync`.
 
 use super::{READY_TIMEOUT, Servers, Site};
-use crate::{
-    load::{Protocol, Target, etcd_role, runtime},
-    process::{Child, free_addresses, wait_until},
-};
+use crate::load::{Protocol, Target, etcd_role, runtime};
 use anyhow::Context;
+use sojourn_test_kit::{Child, free_addresses, wait_until};
 use std::{net::SocketAddr, time::Duration};
 use tokio::time::timeout;
 

@@ -7,11 +7,13 @@ mod etcd;
 mod nats;
 mod redis;
 
-use crate::{
-    load::Target,
-    process::{Child, Launch, Region, RegionOptions, Usage, sojourn_binary, tool},
-};
+use crate::load::Target;
 use anyhow::{Context, bail};
+use sojourn_test_kit::{
+    Child, Launch, Usage,
+    cluster::{Region, Spec, sojourn_binary},
+    tool,
+};
 use std::{
     path::{Path, PathBuf},
     process::Command,
@@ -113,8 +115,7 @@ impl Store {
         let site = Site { program, place: data.path().to_owned(), trace_syncs };
         let (servers, target) = match self {
             Self::Sojourn => {
-                let region =
-                    Region::start(&RegionOptions { place: site.place, trace_syncs, ..RegionOptions::default() })?;
+                let region = Region::start(&Spec { place: site.place, trace_syncs, ..Spec::default() })?;
                 let target = Target::of(&region);
                 (Servers::Region(Box::new(region)), target)
             }

@@ -1,11 +1,9 @@
 //! NATS with JetStream: a key-value bucket with three replicas, synced always (by default it syncs every two minutes).
 
 use super::{Servers, Site};
-use crate::{
-    load::{Protocol, Target, create_nats_bucket, runtime},
-    process::{Child, free_addresses, until_done},
-};
+use crate::load::{Protocol, Target, create_nats_bucket, runtime};
 use anyhow::bail;
+use sojourn_test_kit::{Child, free_addresses, until_done};
 use std::{fs, net::SocketAddr, thread::sleep, time::Duration};
 use tokio::time::timeout;
 

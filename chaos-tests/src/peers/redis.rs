@@ -1,12 +1,13 @@
 //! Redis and Valkey: alone, or a primary with two replicas, always with an append-only file that is synced always.
 
 use super::{READY_TIMEOUT, Servers, Site, Store};
-use crate::{
-    load::{Confirm, Protocol, Target},
-    process::{Child, Launch, free_addresses, wait_until},
-    resp::{Client, Reply, text},
-};
+use crate::load::{Confirm, Protocol, Target};
 use anyhow::Context;
+use sojourn_test_kit::{
+    Child, Launch,
+    client::resp::{Client, Reply, text},
+    free_addresses, wait_until,
+};
 use std::{net::SocketAddr, time::Duration};
 
 const REPLICAS: usize = 2;

@@ -8,10 +8,8 @@ mod operator;
 mod report;
 
 use crate::{
-    admin::is_spread,
     figures::tell,
     load::{Delays, Done, Keys, Load, Operation, Stop, Target},
-    process::{Region, RegionOptions},
     visitors::{LogoutWay, Visitors},
 };
 use anyhow::Context;
@@ -19,6 +17,10 @@ use clap::{Parser, value_parser};
 use operator::leave;
 use report::{Parts, Report, Row};
 use sojourn_admin::api::Status;
+use sojourn_test_kit::{
+    client::admin::is_spread,
+    cluster::{Region, Spec},
+};
 use std::{
     io::{Write, stdout},
     path::PathBuf,
@@ -63,12 +65,12 @@ pub struct ScaleArgs {
 /// # Errors
 /// A node does not start, a step does not end in time, or a promise was broken.
 pub fn run(args: &ScaleArgs) -> anyhow::Result<()> {
-    let options = RegionOptions {
+    let options = Spec {
         // So that in the end each node has one to lead.
         shards: args.to,
         settings: vec![("region.spread", FOUNDERS.to_string())],
         place: args.place.clone(),
-        ..RegionOptions::default()
+        ..Spec::default()
     };
     let region = Region::start(&options)?;
     let report = Report { session_bytes: args.bytes, ..Report::default() };

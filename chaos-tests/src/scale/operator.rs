@@ -1,12 +1,12 @@
 //! How an operator has a node leave its region.
 
-use crate::{
-    admin::{self, place},
-    figures::tell,
-    process::Region,
-};
+use crate::figures::tell;
 use serde::Serialize;
 use sojourn_admin::api::{Drain, Group, Remove, Status};
+use sojourn_test_kit::{
+    client::admin::{self, place},
+    cluster::Region,
+};
 use std::time::{Duration, Instant};
 
 /// How often it is said what a node that leaves still has.

@@ -9,16 +9,16 @@ mod user;
 pub use site::{Framework, Site};
 pub use user::{User, with_users};
 
-use crate::{
-    admin::{AGREED_MAX, DEFAULT_NAMESPACE, change, request, wait_settings},
-    figures::{at, table, tell},
-    process::{RegionOptions, World},
-};
+use crate::figures::{at, table, tell};
 use anyhow::Context;
 use clap::Parser;
 use rand::Rng;
 use relay::Relay;
-use sojourn_test_kit::servers::{self, Server};
+use sojourn_test_kit::{
+    client::admin::{AGREED_MAX, DEFAULT_NAMESPACE, change, request, wait_settings},
+    cluster::{Cluster, Spec},
+    servers::{self, Server},
+};
 use std::{
     io::{Write, stdout},
     thread::sleep,
@@ -57,7 +57,7 @@ type Times = [Vec<f64>; 3];
 /// Something is not installed, or a user gets a wrong answer.
 pub fn run(args: &SitesArgs) -> anyhow::Result<()> {
     anyhow::ensure!(!cfg!(debug_assertions), "a debug build is no measure: run with `--release`");
-    let world = World::start(&RegionOptions::default(), DELAY)?;
+    let world = Cluster::start(&Spec::default().in_three_regions(DELAY))?;
     let redis = Server::start(|address, directory| servers::redis(address, directory, &["--save", ""]))?;
     let distant = Relay::start(redis.address, DELAY)?;
     let home = world.regions()[1].first().resp;
@@ -86,7 +86,7 @@ pub fn run(args: &SitesArgs) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// They do not agree in time.
-pub fn set_consistency(world: &World, consistency: &str) -> anyhow::Result<()> {
+pub fn set_consistency(world: &Cluster, consistency: &str) -> anyhow::Result<()> {
     let settings = [("consistency", consistency)];
     request("PATCH", DEFAULT_NAMESPACE, &change(&settings)).until_done(world.regions()[0].first().http, AGREED_MAX)?;
     world.regions().iter().try_for_each(|region| wait_settings(region.nodes(), &settings))

@@ -1,10 +1,8 @@
 //! Installs and starts the applications. Each has `POST /login`, `GET /` and `POST /logout`.
 
-use crate::{
-    examples::{copy_from, install_npm, install_pip, start},
-    process::{Child, Launch, tool},
-};
+use crate::examples::{copy_from, install_npm, install_pip, start};
 use anyhow::Context;
+use sojourn_test_kit::{Child, Launch, tool};
 use std::net::SocketAddr;
 
 /// A web framework with its usual Redis session store.

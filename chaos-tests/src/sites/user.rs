@@ -1,9 +1,9 @@
 //! A user with a browser, who checks every answer.
 
 use super::{Site, USERS};
-use crate::process::Request;
 use anyhow::{anyhow, ensure};
 use serde_json::{Value, json};
+use sojourn_test_kit::Request;
 use std::{thread::scope, time::Duration};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);

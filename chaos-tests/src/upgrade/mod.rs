@@ -4,15 +4,20 @@
 //! earlier one, and get this one again, one at a time. Then the upgrade is finalized, and the earlier build has to refuse.
 
 use crate::{
-    admin::{self, AGREED_MAX},
     figures::tell,
-    process::{Node, Region, RegionOptions, World, released, sojourn_binary, until_done, wait_until},
-    resp::Reply,
     visitors::{LogoutWay, Report, Visitors},
 };
 use anyhow::{Context, ensure};
 use clap::Parser;
 use sojourn_admin::api::Upgrade;
+use sojourn_test_kit::{
+    client::{
+        admin::{self, AGREED_MAX},
+        resp::Reply,
+    },
+    cluster::{Cluster, Node, Region, Spec, sojourn_binary},
+    released, until_done, wait_until,
+};
 use std::{
     io::{Write, stdout},
     path::{Path, PathBuf},
@@ -93,7 +98,7 @@ pub fn upgrade_region(from: Option<&Path>, users: usize, tell: &mut dyn FnMut(&s
 /// See [`run`]; broken promises are in the report.
 pub fn upgrade_world(from: Option<&Path>, users: usize, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Report> {
     let builds = Builds::find(from)?;
-    let mut world = World::start(&builds.earlier_region(), Duration::ZERO)?;
+    let mut world = Cluster::start(&builds.earlier_region().in_three_regions(Duration::ZERO))?;
     let visit =
         |(region, first): (&Region, usize)| Visitors::start(first..first + users, region.nodes(), LogoutWay::PLAIN);
     let visitors: Vec<Visitors> =
@@ -151,8 +156,8 @@ impl Builds {
         Ok(Self { old, new: sojourn_binary()?, _unpacked: unpacked })
     }
 
-    fn earlier_region(&self) -> RegionOptions {
-        RegionOptions { program: Some(self.old.clone()), ..RegionOptions::default() }
+    fn earlier_region(&self) -> Spec {
+        Spec { program: Some(self.old.clone()), ..Spec::default() }
     }
 }
 

@@ -1,12 +1,12 @@
 //! A connection for Redis commands, one after the other, opened again when it breaks.
 
-use crate::{
-    admin::ASK_TIMEOUT,
-    load::connect,
-    resp::{PAUSE, REFUSED_MAX, Reply, exchange, said, text},
-};
+use crate::load::connect;
 use anyhow::{Context, bail};
 use futures::future::try_join_all;
+use sojourn_test_kit::client::{
+    admin::ASK_TIMEOUT,
+    resp::{PAUSE, REFUSED_MAX, Reply, exchange, said, text},
+};
 use std::{
     net::SocketAddr,
     time::{Duration, Instant},

@@ -5,14 +5,15 @@ use super::{
     Plan, Row,
     loads::{VALUE_BYTES, create},
 };
-use crate::{load::Values, process::World};
+use crate::load::Values;
+use sojourn_test_kit::cluster::Cluster;
 
 /// What a write of that size may cost on the way to another region: 1.2 KiB.
 const BYTES_WANTED_MAX: f64 = 1.2 * 1024.0;
 
 const CONNECTIONS: usize = 32;
 
-pub(super) fn run(plan: &Plan, world: &World) -> anyhow::Result<Vec<Row>> {
+pub(super) fn run(plan: &Plan, world: &Cluster) -> anyhow::Result<Vec<Row>> {
     let note = format!("{:.0} writes/s in one region, keys of 37 bytes", plan.operations_per_s);
     let mut written = 0;
     let mut measure = |kind: &str, values: Values| {

@@ -6,11 +6,8 @@ use super::{
     Plan, Row,
     loads::{VALUE_BYTES, create, updates},
 };
-use crate::{
-    admin::is_spread,
-    load::{Delays, Going, Target, Values, steady},
-    process::{World, wait_until},
-};
+use crate::load::{Delays, Going, Target, Values, steady};
+use sojourn_test_kit::{client::admin::is_spread, cluster::Cluster, wait_until};
 use std::{
     thread::sleep,
     time::{Duration, Instant},
@@ -25,7 +22,7 @@ const RATIO_WANTED_MAX: f64 = 3.0;
 /// The longest that joining may take.
 const JOIN_MAX: Duration = Duration::from_secs(600);
 
-pub(super) fn run(plan: &Plan, world: &mut World) -> anyhow::Result<Vec<Row>> {
+pub(super) fn run(plan: &Plan, world: &mut Cluster) -> anyhow::Result<Vec<Row>> {
     // A node gets no sessions from a shard that has them all: the three nodes that it is on are enough.
     let region = &world.regions()[0];
     region.spread(JOIN_MAX)?;
@@ -49,12 +46,12 @@ pub(super) fn run(plan: &Plan, world: &mut World) -> anyhow::Result<Vec<Row>> {
 }
 
 /// From when on was measured, when the node came, and when it had its part.
-fn watch(plan: &Plan, world: &mut World, load: &Going) -> anyhow::Result<(Instant, Instant, Instant)> {
+fn watch(plan: &Plan, world: &mut Cluster, load: &Going) -> anyhow::Result<(Instant, Instant, Instant)> {
     sleep(plan.warm_up);
     let begun = Instant::now();
     sleep(plan.measured);
     let added = Instant::now();
-    world.add_node(0)?;
+    world.regions_mut()[0].add_node()?;
     let region = &world.regions()[0];
     wait_until("replicas and leads on the new node", JOIN_MAX, || {
         load.has_failed() || region.status().is_ok_and(|status| is_spread(&status))

@@ -5,9 +5,10 @@
 //! they see it; each read counts from its beginning to its end, so a probe is late rather than early.
 
 use super::{Plan, Row, asker::Asker, loads};
-use crate::{figures::at, load::runtime, process::World, resp::Reply};
+use crate::{figures::at, load::runtime};
 use anyhow::{Context, ensure};
 use futures::future::try_join_all;
+use sojourn_test_kit::{client::resp::Reply, cluster::Cluster};
 use std::{
     net::SocketAddr,
     time::{Duration, Instant},
@@ -30,12 +31,12 @@ const LOOK_EVERY: Duration = Duration::from_millis(1);
 /// A write that is not seen for so long is lost.
 const SEEN_MAX: Duration = Duration::from_secs(120);
 
-pub(super) fn run(plan: &Plan, world: &World) -> anyhow::Result<Vec<Row>> {
+pub(super) fn run(plan: &Plan, world: &Cluster) -> anyhow::Result<Vec<Row>> {
     let rows = plan.lag_writes_per_s.iter().map(|writes_per_s| under_load(plan, world, *writes_per_s));
     loads::with_replica_reads(world, || Ok(rows.collect::<anyhow::Result<Vec<_>>>()?.concat()))
 }
 
-fn under_load(plan: &Plan, world: &World, writes_per_s: f64) -> anyhow::Result<Vec<Row>> {
+fn under_load(plan: &Plan, world: &Cluster, writes_per_s: f64) -> anyhow::Result<Vec<Row>> {
     let loads = loads::begin(plan, world.regions(), CONNECTIONS, writes_per_s)?;
     std::thread::sleep(plan.warm_up);
     let runtime = runtime()?;
@@ -54,7 +55,7 @@ fn under_load(plan: &Plan, world: &World, writes_per_s: f64) -> anyhow::Result<V
     ])
 }
 
-async fn probe_all(plan: &Plan, world: &World, until: Instant) -> anyhow::Result<Vec<f64>> {
+async fn probe_all(plan: &Plan, world: &Cluster, until: Instant) -> anyhow::Result<Vec<f64>> {
     let addresses = world.resp_addresses();
     let pairs = (0..addresses.len()).flat_map(|from| (0..addresses.len()).map(move |to| (from, to)));
     let probes = pairs.filter(|(from, to)| from != to).flat_map(|pair| (0..PROBES_PER_PAIR).map(move |n| (pair, n)));

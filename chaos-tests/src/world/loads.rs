@@ -2,11 +2,13 @@
 
 use super::Plan;
 use crate::{
-    admin::AGREED_MAX,
     load::{Going, Keys, Load, Operation, Target, Values, steady, took_ms},
-    process::{Region, World, wait_until},
-    resp::Reply,
     sites::set_consistency,
+};
+use sojourn_test_kit::{
+    client::{admin::AGREED_MAX, resp::Reply},
+    cluster::{Cluster, Region},
+    wait_until,
 };
 use std::{
     ops::Range,
@@ -31,7 +33,7 @@ pub(super) fn begin(plan: &Plan, regions: &[Region], connections: usize, per_s: 
 /// Creates about these sessions in the first region at the plan's rate, and waits until all regions have them. Returns their number.
 pub(super) fn create(
     plan: &Plan,
-    world: &World,
+    world: &Cluster,
     sessions: Range<u64>,
     values: Values,
     connections: usize,
@@ -60,7 +62,7 @@ pub(super) fn end(loads: Vec<Going>, due: Range<Instant>) -> anyhow::Result<Vec<
 
 /// Measures with `consistency = bounded`. In `strong`, the default, a read of another region's session usually asks that region, so it
 /// says nothing about the local replica.
-pub(super) fn with_replica_reads<T>(world: &World, measure: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<T> {
+pub(super) fn with_replica_reads<T>(world: &Cluster, measure: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<T> {
     set_consistency(world, "bounded")?;
     let measured = measure()?;
     set_consistency(world, "strong")?;
@@ -68,7 +70,7 @@ pub(super) fn with_replica_reads<T>(world: &World, measure: impl FnOnce() -> any
 }
 
 /// Waits until every region knows so many sessions.
-pub(super) fn until_followed(world: &World, sessions: u64) -> anyhow::Result<()> {
+pub(super) fn until_followed(world: &Cluster, sessions: u64) -> anyhow::Result<()> {
     world.regions().iter().try_for_each(|region| until_known(region, sessions))
 }
 

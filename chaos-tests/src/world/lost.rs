@@ -2,15 +2,17 @@
 //! through another region until every write was acknowledged.
 
 use super::{Plan, Row, asker::Asker, loads::until_followed};
-use crate::{
-    admin::{self, AGREED_MAX},
-    figures::at,
-    load::runtime,
-    process::{World, wait_until},
-    resp::Reply,
-};
+use crate::{figures::at, load::runtime};
 use anyhow::{Context, ensure};
 use futures::future::join_all;
+use sojourn_test_kit::{
+    client::{
+        admin::{self, AGREED_MAX},
+        resp::Reply,
+    },
+    cluster::Cluster,
+    wait_until,
+};
 use std::{
     net::SocketAddr,
     time::{Duration, Instant},
@@ -49,7 +51,7 @@ fn id(number: u64) -> String {
 }
 
 /// Has the regions decide by leases which of them is lost; or why they cannot.
-fn decide_by_leases(plan: &Plan, world: &World) -> Result<(), String> {
+fn decide_by_leases(plan: &Plan, world: &Cluster) -> Result<(), String> {
     let http = world.regions()[1].nodes()[0].http;
     let json = format!(r#"{{"failover":"automatic","lease_ms":{}}}"#, plan.lease.as_millis());
     let request = admin::request("POST", "/v1/regions/policy", &json);
@@ -68,7 +70,7 @@ fn decide_by_leases(plan: &Plan, world: &World) -> Result<(), String> {
 }
 
 /// How long it takes until all sessions are written; or why they are not.
-fn lose(plan: &Plan, world: &mut World) -> anyhow::Result<Result<Duration, String>> {
+fn lose(plan: &Plan, world: &mut Cluster) -> anyhow::Result<Result<Duration, String>> {
     if let Err(why) = decide_by_leases(plan, world) {
         return Ok(Err(why));
     }

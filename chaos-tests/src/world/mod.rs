@@ -21,14 +21,14 @@ mod writes;
 pub use plan::{Figure, Plan};
 pub use report::{Report, Row};
 
-use crate::{
-    admin::AGREED_MAX,
-    figures::{save, tell},
-    process::{World, wait_until},
-    resp::Reply,
-};
+use crate::figures::{save, tell};
 use anyhow::Context;
 use clap::Parser;
+use sojourn_test_kit::{
+    client::{admin::AGREED_MAX, resp::Reply},
+    cluster::Cluster,
+    wait_until,
+};
 use std::{
     io::{Write, stdout},
     path::PathBuf,
@@ -113,9 +113,9 @@ pub fn measure(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Report
 
 /// Measures in a world that is whole afterwards: the one that an earlier figure has `left`, if there is one.
 fn within(
-    left: &mut Option<World>,
+    left: &mut Option<Cluster>,
     plan: &Plan,
-    measure: impl FnOnce(&mut World) -> anyhow::Result<Vec<Row>>,
+    measure: impl FnOnce(&mut Cluster) -> anyhow::Result<Vec<Row>>,
 ) -> anyhow::Result<Vec<Row>> {
     let mut world = match left.take() {
         Some(world) => clear(&world).map(|()| world)?,
@@ -127,13 +127,13 @@ fn within(
 }
 
 /// Measures in worlds of its own, beside which no other runs.
-fn apart(left: &mut Option<World>, measure: impl FnOnce() -> anyhow::Result<Vec<Row>>) -> anyhow::Result<Vec<Row>> {
+fn apart(left: &mut Option<Cluster>, measure: impl FnOnce() -> anyhow::Result<Vec<Row>>) -> anyhow::Result<Vec<Row>> {
     *left = None;
     measure()
 }
 
 /// Ends all sessions, and waits until every region knows.
-fn clear(world: &World) -> anyhow::Result<()> {
+fn clear(world: &Cluster) -> anyhow::Result<()> {
     let mut client = world.regions()[0].first().connect()?;
     wait_until("all sessions to end", AGREED_MAX, || client.say("FLUSHDB").is_ok_and(|said| said == Reply::Okay))?;
     loads::until_followed(world, 0)

@@ -5,13 +5,14 @@ use super::{
     Plan, Row,
     revoke::{AT_ONCE, client_of},
 };
-use crate::{figures::at, process::World};
+use crate::figures::at;
 use anyhow::{Context, bail, ensure};
 use futures::{
     future::try_join,
     stream::{self, StreamExt, TryStreamExt},
 };
 use sojourn_client::{Client, NewSession, SessionId};
+use sojourn_test_kit::cluster::Cluster;
 use std::time::{Duration, Instant};
 use tokio::{
     task::yield_now,
@@ -32,7 +33,7 @@ const READ_NS_WANTED: f64 = 1e3;
 const LOOK_EVERY: Duration = Duration::from_millis(1);
 const LOOK_MAX: Duration = Duration::from_secs(120);
 
-pub(super) async fn measure(plan: &Plan, world: &World) -> anyhow::Result<Vec<Row>> {
+pub(super) async fn measure(plan: &Plan, world: &Cluster) -> anyhow::Result<Vec<Row>> {
     let [here, there, ..] = world.regions() else { bail!("a world has several regions") };
     let here = client_of(here).near_cache(BYTES_MAX, AGE_MAX).connect().await?;
     let there = client_of(there).connect().await?;

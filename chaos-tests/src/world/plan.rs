@@ -1,8 +1,9 @@
 //! What is measured, how long, and how often.
 
-use crate::{
-    admin::AGREED_MAX,
-    process::{Region, RegionOptions, World, wait_until},
+use sojourn_test_kit::{
+    client::admin::AGREED_MAX,
+    cluster::{Cluster, Region, Spec},
+    wait_until,
 };
 use std::{
     path::PathBuf,
@@ -183,9 +184,9 @@ impl Plan {
     }
 
     /// Starts the world that is measured, with further settings of its nodes.
-    pub(super) fn start(&self, settings: Vec<(&'static str, String)>) -> anyhow::Result<World> {
-        let region = RegionOptions { place: self.place.clone(), settings, ..RegionOptions::default() };
-        let world = World::start(&region, self.delay)?;
+    pub(super) fn start(&self, settings: Vec<(&'static str, String)>) -> anyhow::Result<Cluster> {
+        let region = Spec { place: self.place.clone(), settings, ..Spec::default() };
+        let world = Cluster::start(&region.in_three_regions(self.delay))?;
         self.wait_settled(world.regions())?;
         Ok(world)
     }

@@ -10,9 +10,9 @@ use super::{
 use crate::{
     figures::at,
     load::{Keys, Load, Operation, Target, fill, steady},
-    process::{Region, World},
 };
 use anyhow::Context;
+use sojourn_test_kit::cluster::{Cluster, Region};
 
 const CONNECTIONS: usize = 16;
 
@@ -25,7 +25,7 @@ const LEASED_SESSIONS: u64 = 32;
 /// The rate of reads that each take a WAN round trip. At a higher one they would queue for a connection.
 const UNLEASED_READS_PER_S: f64 = 50.0;
 
-pub(super) fn run(plan: &Plan, world: &World) -> anyhow::Result<Vec<Row>> {
+pub(super) fn run(plan: &Plan, world: &Cluster) -> anyhow::Result<Vec<Row>> {
     let [home, abroad, ..] = world.regions() else { anyhow::bail!("a world has several regions") };
     fill(&Target::of(home), 0..plan.sessions, VALUE_BYTES, CONNECTIONS)?;
     until_followed(world, plan.sessions)?;

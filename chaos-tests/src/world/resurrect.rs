@@ -9,13 +9,14 @@ use super::{
     asker::{Asker, get_all},
     loads::until_known,
 };
-use crate::{load::runtime, process::World, resp::Reply};
+use crate::load::runtime;
 use anyhow::anyhow;
 use futures::{
     future::join_all,
     stream::{self, StreamExt, TryStreamExt},
 };
 use rand::{Rng, SeedableRng, rngs::SmallRng};
+use sojourn_test_kit::{client::resp::Reply, cluster::Cluster};
 use std::{
     cell::{Cell, RefCell},
     net::SocketAddr,
@@ -52,7 +53,7 @@ struct Raced {
     found_at_once: u64,
 }
 
-pub(super) fn run(plan: &Plan, world: &World) -> anyhow::Result<Vec<Row>> {
+pub(super) fn run(plan: &Plan, world: &Cluster) -> anyhow::Result<Vec<Row>> {
     let (stop, began) = (AtomicBool::new(false), Instant::now());
     let (raced, cuts) = thread::scope(|scope| {
         let cutting = scope.spawn(|| cut_and_heal(world, &stop));
@@ -74,7 +75,7 @@ pub(super) fn run(plan: &Plan, world: &World) -> anyhow::Result<Vec<Row>> {
 }
 
 /// Cuts ways at random until told to stop; how many.
-fn cut_and_heal(world: &World, stop: &AtomicBool) -> anyhow::Result<u64> {
+fn cut_and_heal(world: &Cluster, stop: &AtomicBool) -> anyhow::Result<u64> {
     let (mut random, mut cuts) = (SmallRng::seed_from_u64(7), 0);
     let regions = world.regions().len();
     while !stop.load(Ordering::Relaxed) {
@@ -91,7 +92,7 @@ fn cut_and_heal(world: &World, stop: &AtomicBool) -> anyhow::Result<u64> {
     Ok(cuts)
 }
 
-fn race_all(plan: &Plan, world: &World) -> anyhow::Result<Raced> {
+fn race_all(plan: &Plan, world: &Cluster) -> anyhow::Result<Raced> {
     let runtime = runtime()?;
     let addresses = world.resp_addresses();
     let raced = RefCell::default();
@@ -160,7 +161,7 @@ async fn save(mut saver: Asker, id: &str, destroyed: &Cell<bool>, raced: &RefCel
 }
 
 /// How many sessions are found in any region once all have heard of everything.
-fn audit(plan: &Plan, world: &World) -> anyhow::Result<u64> {
+fn audit(plan: &Plan, world: &Cluster) -> anyhow::Result<u64> {
     let runtime = runtime()?;
     let (ids, mut found) = ((0..plan.destroys).map(id).collect::<Vec<_>>(), 0);
     for region in world.regions() {

@@ -1,14 +1,11 @@
 //! How long it takes to log a user out everywhere, with all regions up, and whether the user is out then.
 
 use super::{Plan, Row, near};
-use crate::{
-    figures::at,
-    load::runtime,
-    process::{Region, World},
-};
+use crate::{figures::at, load::runtime};
 use anyhow::{Context, ensure};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use sojourn_client::{Builder, Client, NewSession};
+use sojourn_test_kit::cluster::{Cluster, Region};
 use std::time::{Duration, Instant};
 
 /// Users that are logged out at the same time.
@@ -18,7 +15,7 @@ pub(super) const AT_ONCE: usize = 8;
 const DEADLINE: Duration = Duration::from_secs(120);
 const EVERYWHERE_MAX: Duration = Duration::from_secs(60);
 
-pub(super) fn run(plan: &Plan, world: &World) -> anyhow::Result<Vec<Row>> {
+pub(super) fn run(plan: &Plan, world: &Cluster) -> anyhow::Result<Vec<Row>> {
     let runtime = runtime()?;
     let (mut took_ms, left): (Vec<f64>, Vec<u64>) = runtime.block_on(revoke_all(plan, world))?.into_iter().unzip();
     let near = runtime.block_on(near::measure(plan, world))?;
@@ -41,7 +38,7 @@ pub(super) fn client_of(region: &Region) -> Builder {
 }
 
 /// For each user how long it took, and how many sessions were found after.
-async fn revoke_all(plan: &Plan, world: &World) -> anyhow::Result<Vec<(f64, u64)>> {
+async fn revoke_all(plan: &Plan, world: &Cluster) -> anyhow::Result<Vec<(f64, u64)>> {
     let mut clients = Vec::new();
     for region in world.regions() {
         clients.push(client_of(region).connect().await?);

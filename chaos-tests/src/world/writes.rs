@@ -9,9 +9,9 @@ use super::{
 use crate::{
     figures::at,
     load::{Stop, Target},
-    process::{Region, RegionOptions},
 };
 use anyhow::{Context, anyhow};
+use sojourn_test_kit::cluster::{Region, Spec};
 use std::{slice, thread};
 
 /// Connections of each region while its saturation is looked for.
@@ -32,7 +32,7 @@ pub(super) fn run(plan: &Plan) -> anyhow::Result<Vec<Row>> {
     let total_per_s = (saturation * LOAD_PART).max(WRITES_PER_S_MIN);
     let together_ms = p99_ms(plan, world.regions(), total_per_s).with_context(|| world.tails())?;
     drop(world);
-    let region = Region::start(&RegionOptions { place: plan.place.clone(), ..RegionOptions::default() })?;
+    let region = Region::start(&Spec { place: plan.place.clone(), ..Spec::default() })?;
     let alone = slice::from_ref(&region);
     // It has behind it what the three had: its leads stay where they are, and its log has grown.
     plan.wait_settled(alone)?;

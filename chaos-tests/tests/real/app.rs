@@ -1,13 +1,11 @@
 //! Applications of others: their packages, their processes, and visitors that count.
 
 use anyhow::{Context, anyhow, ensure};
+use sojourn_chaos_tests::examples;
 pub use sojourn_chaos_tests::examples::{copy_from, copy_of, install_npm, install_pip};
-pub use sojourn_chaos_tests::process::required;
-use sojourn_chaos_tests::{
-    examples,
-    process::{Child, Launch, Region, Request, wait_until},
-};
 use sojourn_cluster::region::backend::REQUEST_TIMEOUT;
+pub use sojourn_test_kit::required;
+use sojourn_test_kit::{Child, Launch, Request, cluster::Region, wait_until};
 use std::{
     net::SocketAddr,
     sync::atomic::{AtomicBool, AtomicU64, Ordering},

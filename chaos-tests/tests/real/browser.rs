@@ -2,7 +2,11 @@
 
 use crate::app::{App, install_npm, required};
 use anyhow::{Context, ensure};
-use sojourn_chaos_tests::process::{Launch, Region, RegionOptions, run, workspace};
+use sojourn_test_kit::{
+    Launch,
+    cluster::{Region, Spec},
+    run, workspace,
+};
 use std::{
     env, fs,
     path::{Path, PathBuf},
@@ -30,7 +34,7 @@ fn people_use_the_axum_example() -> anyhow::Result<()> {
     install_npm(&npm, &clicks)?;
 
     let _alone = crate::alone();
-    let region = Region::start(&RegionOptions { nodes: 1, shards: 1, ..RegionOptions::default() })?;
+    let region = Region::start(&Spec { nodes: 1, shards: 1, ..Spec::default() })?;
     let redis = region.nodes()[0].resp;
     let shop = Launch::new("axum", example()?, &clicks).arguments([region.nodes()[0].grpc.to_string()]);
     let shop = App::start(shop, redis)?;

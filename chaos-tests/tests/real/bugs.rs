@@ -1,7 +1,7 @@
 //! The simulation, run as anybody runs it: it notices bugs, and what it has shown once it shows again.
 
 use crate::beside;
-use sojourn_chaos_tests::process::said;
+use sojourn_test_kit::said;
 
 /// What the command prints for a seed that breaks nothing.
 #[track_caller]

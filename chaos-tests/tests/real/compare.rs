@@ -1,9 +1,7 @@
 //! The comparison itself, with tiny counts: that every store starts, syncs, answers and is ended.
 
-use sojourn_chaos_tests::{
-    compare::{Part, Plan, compare},
-    process::skip,
-};
+use sojourn_chaos_tests::compare::{Part, Plan, compare};
+use sojourn_test_kit::skip;
 
 #[test]
 #[ignore = "benchmarks other stores: run by .ci/full"]

@@ -2,8 +2,8 @@
 
 use crate::app::{PROGRESS_TIMEOUT, hurt, while_visited};
 use anyhow::{Context, ensure};
-use sojourn_chaos_tests::process::{Region, RegionOptions};
 use sojourn_client::{Client, Error, NewSession, Put, Session, SessionId};
+use sojourn_test_kit::cluster::{Region, Spec};
 use std::{
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
     time::Duration,
@@ -19,7 +19,7 @@ const READING_TIME: Duration = Duration::from_millis(10);
 #[test]
 fn every_count_that_the_client_crate_was_told_is_found_once() -> anyhow::Result<()> {
     let _alone = crate::alone();
-    let mut region = Region::start(&RegionOptions::default())?;
+    let mut region = Region::start(&Spec::default())?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let addresses = region.grpc_addresses();
     let connect = || runtime.block_on(Client::builder(addresses.clone()).deadline(PROGRESS_TIMEOUT).connect());

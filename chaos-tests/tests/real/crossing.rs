@@ -5,9 +5,10 @@ use crate::{
     express::shop,
 };
 use serde_json::Value;
-use sojourn_chaos_tests::{
-    admin,
-    process::{Launch, Node, Region, RegionOptions},
+use sojourn_test_kit::{
+    Launch,
+    client::admin,
+    cluster::{Node, Region, Spec},
 };
 use std::{fs, thread};
 
@@ -19,7 +20,7 @@ fn crossing_requests_keep_each_others_changes_where_saves_are_merged() -> anyhow
     let Some(shop) = shop()? else { return Ok(()) };
     let _alone = crate::alone();
     fs::write(shop.directory.join("crossing.js"), include_str!("crossing.js"))?;
-    let region = Region::start(&RegionOptions { nodes: 1, ..RegionOptions::default() })?;
+    let region = Region::start(&Spec { nodes: 1, ..Spec::default() })?;
     let node = &region.nodes()[0];
     let json = r#"{"namespace":"merged","settings":{"db":"1","fields":"json","concurrent_saves":"merge"}}"#;
     admin::ask(node.http, "POST", "/v1/namespaces", json)?;

@@ -2,7 +2,10 @@
 
 use crate::app::{App, Visitor, as_any, copy_of, hurt, install_pip, required, with_traffic};
 use anyhow::ensure;
-use sojourn_chaos_tests::process::{Launch, Region, RegionOptions};
+use sojourn_test_kit::{
+    Launch,
+    cluster::{Region, Spec},
+};
 
 const VISITORS: usize = 8;
 
@@ -17,7 +20,7 @@ fn django_sessions_survive_the_leader_and_a_rolling_restart() -> anyhow::Result<
     let directory = copy_of("django")?;
     let python = install_pip(&python, &directory)?;
     let _alone = crate::alone();
-    let mut region = Region::start(&RegionOptions::default())?;
+    let mut region = Region::start(&Spec::default())?;
     let launch = Launch::new("django", python, &directory).arguments(["app.py"]);
     let apps = [App::start(launch, region.nodes()[ASKED].resp)?];
 

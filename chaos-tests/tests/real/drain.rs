@@ -5,13 +5,16 @@ use crate::{app::PROGRESS_TIMEOUT, counts::visits};
 use anyhow::{Context, ensure};
 use futures::future::try_join_all;
 use sojourn_admin::api::{DrainRegion, DrainWhatIf, Draining, List, Page, RegionStatus, Session as Shown, Which};
-use sojourn_chaos_tests::{
-    admin,
-    process::{Region, RegionOptions, World, until_done, wait_until},
-    resp::{self, Reply, is_for_now, said},
-};
 use sojourn_client::{Client, Error, NewSession, Put, SessionId};
 use sojourn_core::Slot;
+use sojourn_test_kit::{
+    client::{
+        admin,
+        resp::{self, Reply, is_for_now, said},
+    },
+    cluster::{Cluster, Region, Spec},
+    until_done, wait_until,
+};
 use std::{
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
     time::Duration,
@@ -34,11 +37,11 @@ const READING_TIME: Duration = Duration::from_millis(20);
 #[test]
 fn a_region_is_drained_while_its_sessions_are_used_everywhere() -> anyhow::Result<()> {
     let _alone = crate::alone();
-    let mut world = World::start(&RegionOptions::default(), Duration::from_millis(10))?;
+    let mut world = Cluster::start(&Spec::default().in_three_regions(Duration::from_millis(10)))?;
     drained(&mut world).with_context(|| world.tails())
 }
 
-fn drained(world: &mut World) -> anyhow::Result<()> {
+fn drained(world: &mut Cluster) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let connect = |region: &Region| {
         // On the loopback any region can seem the nearest, and would become the home of what the client creates.
@@ -125,7 +128,7 @@ async fn visit(clients: &[Client], id: &SessionId, told: &AtomicU64, stop: &Atom
 }
 
 /// Drains the region, and waits until no home is left in it and every session was visited since.
-fn drain_under_visits(world: &mut World, told: &[AtomicU64], failed: impl Fn() -> bool) -> anyhow::Result<()> {
+fn drain_under_visits(world: &mut Cluster, told: &[AtomicU64], failed: impl Fn() -> bool) -> anyhow::Result<()> {
     let now = || told.iter().map(|told| told.load(Ordering::Relaxed)).collect::<Vec<_>>();
     let moved_on = |before: &[u64]| now().iter().zip(before).all(|(now, before)| now > before);
     wait_until("all sessions to be visited", DRAINED_MAX, || failed() || moved_on(&[0; VISITED]))?;
@@ -152,7 +155,7 @@ fn drain_under_visits(world: &mut World, told: &[AtomicU64], failed: impl Fn() -
 }
 
 /// Which sessions that nobody asks for are still at home in `na`, as any region knows.
-fn idle_of_na(world: &World) -> anyhow::Result<Vec<String>> {
+fn idle_of_na(world: &Cluster) -> anyhow::Result<Vec<String>> {
     let which = Which { pattern: Some("idle:*".to_owned()), ..Which::default() };
     let list = List { which, limit: Some(1_000), from: None, show_ids: true, listed_as: None };
     let mut left = Vec::new();
@@ -165,7 +168,7 @@ fn idle_of_na(world: &World) -> anyhow::Result<Vec<String>> {
 }
 
 /// How many sessions each region knows to be at home in `na`.
-fn homes(world: &World) -> anyhow::Result<Vec<u64>> {
+fn homes(world: &Cluster) -> anyhow::Result<Vec<u64>> {
     world.regions().iter().map(|region| na(region)?.homes.context("not all shards say")).collect()
 }
 
@@ -178,7 +181,7 @@ fn post(asked: &Region, path: &str, body: &impl serde::Serialize) -> anyhow::Res
 }
 
 /// What would become of them is said, and nothing happens.
-fn foreseen(world: &World, all: u64) -> anyhow::Result<()> {
+fn foreseen(world: &Cluster, all: u64) -> anyhow::Result<()> {
     let said = post(&world.regions()[2], "/v1/regions/drain/plan", &DrainWhatIf { region: "na".to_owned() })?;
     let draining: Draining = serde_json::from_str(&said)?;
     ensure!(draining.stays.is_empty() && draining.sessions() == all, "{draining:?} of {all}");
@@ -188,7 +191,7 @@ fn foreseen(world: &World, all: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn what_was_idle_or_ended_is_so(world: &World) -> anyhow::Result<()> {
+fn what_was_idle_or_ended_is_so(world: &Cluster) -> anyhow::Result<()> {
     for region in world.regions() {
         let mut client = region.nodes()[2].connect()?;
         for number in 0..IDLE {
@@ -209,7 +212,7 @@ fn what_was_idle_or_ended_is_so(world: &World) -> anyhow::Result<()> {
 }
 
 /// With all its nodes gone, what was idle is read and written elsewhere at once: nobody has to act for it.
-fn nothing_idle_is_left_in_it(world: &mut World) -> anyhow::Result<()> {
+fn nothing_idle_is_left_in_it(world: &mut Cluster) -> anyhow::Result<()> {
     // The first one is down already.
     for position in 1..world.regions()[NA].nodes().len() {
         world.regions_mut()[NA].kill(position)?;

@@ -5,7 +5,10 @@ use crate::app::{App, PROGRESS_TIMEOUT, Visitor, hurt, required, with_traffic};
 use sojourn_chaos_tests::{
     compare::{AppPlan, compare_app},
     examples::{Shop, name_users},
-    process::{Region, RegionOptions, run, until_done},
+};
+use sojourn_test_kit::{
+    cluster::{Region, Spec},
+    run, until_done,
 };
 
 const VISITORS: usize = 8;
@@ -21,7 +24,7 @@ pub fn shop() -> anyhow::Result<Option<Shop>> {
 fn express_sessions_survive_the_leader_and_a_rolling_restart() -> anyhow::Result<()> {
     let Some(shop) = shop()? else { return Ok(()) };
     let _alone = crate::alone();
-    let mut region = Region::start(&RegionOptions::default())?;
+    let mut region = Region::start(&Spec::default())?;
     name_users(&region)?;
     // One application beside each node, as behind a load balancer.
     let start = |(redis, number)| App::start(shop.launch(format!("express-{number}")), redis);

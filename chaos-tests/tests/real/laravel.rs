@@ -2,7 +2,11 @@
 
 use crate::app::{App, Visitor, as_any, copy_of, hurt, required, with_traffic};
 use anyhow::ensure;
-use sojourn_chaos_tests::process::{Launch, Region, RegionOptions, skip};
+use sojourn_test_kit::{
+    Launch,
+    cluster::{Region, Spec},
+    skip,
+};
 use std::path::Path;
 
 const VISITORS: usize = 6;
@@ -25,7 +29,7 @@ fn laravel_sessions_survive_the_leader() -> anyhow::Result<()> {
     }
     let directory = copy_of("laravel")?;
     let _alone = crate::alone();
-    let mut region = Region::start(&RegionOptions::default())?;
+    let mut region = Region::start(&Spec::default())?;
     // One beside each node, as behind a load balancer. phpredis throws where it cannot read, so no session is taken for none.
     let launch = |number| Launch::new(format!("laravel-{number}"), "sh", &directory).arguments(["-c", SERVE]);
     let start = |(redis, number)| App::start(launch(number), redis);

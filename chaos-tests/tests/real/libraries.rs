@@ -4,9 +4,10 @@
 
 use crate::app::{copy_from, install_npm, install_pip, required};
 use anyhow::{Context, bail, ensure};
-use sojourn_chaos_tests::{
-    process::{PASSWORD, Region, RegionOptions, SecuredRegion, USER, run},
-    resp::text,
+use sojourn_test_kit::{
+    client::resp::text,
+    cluster::{PASSWORD, Region, SecuredRegion, Spec, USER},
+    run,
 };
 use std::{process::Command, thread::sleep, time::Duration};
 
@@ -23,7 +24,7 @@ fn the_usual_libraries_connect_over_tls_as_a_user() -> anyhow::Result<()> {
     let python = install_pip(&python, &directory)?;
 
     let _alone = crate::alone();
-    let secured = SecuredRegion::start(&RegionOptions { nodes: 1, ..RegionOptions::default() })?;
+    let secured = SecuredRegion::start(&Spec { nodes: 1, ..Spec::default() })?;
     let port = secured.region.nodes()[0].resp.port();
     let authority = secured.authority();
     let trusted = format!("openssl.cafile={}", authority.display());
@@ -57,7 +58,7 @@ fn clients_of_a_cluster_ask_the_leaders_themselves() -> anyhow::Result<()> {
 
     let _alone = crate::alone();
     let settings = vec![("resp.cluster", "true".to_owned()), ("region.spread", "4".to_owned())];
-    let region = Region::start(&RegionOptions { settings, ..RegionOptions::default() })?;
+    let region = Region::start(&Spec { settings, ..Spec::default() })?;
     let ask_all = || region.nodes().iter().try_for_each(|node| node.connect().map(|mut one| drop(one.say("GET a"))));
     ensure!(redirections_of(&region, ask_all)? == 2, "nodes that do not lead send clients on");
 

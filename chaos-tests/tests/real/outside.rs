@@ -3,8 +3,10 @@
 
 use crate::{app::required, beside};
 use anyhow::{Context, ensure};
-use sojourn_chaos_tests::process::{
-    self, Child, Launch, Region, RegionOptions, Request, free_addresses, wait_until, workspace,
+use sojourn_test_kit::{
+    Child, Launch, Request,
+    cluster::{Cluster, Spec},
+    free_addresses, wait_until, workspace,
 };
 use std::{
     env, fs,
@@ -71,8 +73,8 @@ fn a_project_outside_follows_the_first_page_to_a_working_login() -> anyhow::Resu
     fs::create_dir_all(&kept)?;
     let project = |name: &str| Project { directory: outside.path().join(name), target: kept.join("target") };
     // The page's code has the address of a node, and is built before there is one.
-    let (addresses, address) = (free_addresses(4)?, free_addresses(1)?[0]);
-    let node = addresses[2];
+    let mut cluster = Cluster::prepare(&Spec { shards: 1, ..Spec::new("na", 1) })?;
+    let (node, address) = (cluster.first().grpc, free_addresses(1)?[0]);
 
     let shop = project("shop");
     let url = format!("file://{}", repository(&git, &kept)?.display());
@@ -93,8 +95,7 @@ fn a_project_outside_follows_the_first_page_to_a_working_login() -> anyhow::Resu
     store.cargo(&[&tests[..], &["--no-run"]].concat(), node)?;
 
     let _alone = crate::alone();
-    let mut region = Region::begin(&RegionOptions { nodes: 1, shards: 1, ..RegionOptions::default() }, &addresses)?;
-    region.wait_ready()?;
+    cluster.start_all()?;
     logs_in_and_out(&shop, address)?;
     let said = store.cargo(&tests, node)?;
     ensure!(said.contains("test result: ok") && !said.contains("running 0 tests"), "{said}");
@@ -188,7 +189,7 @@ impl Project {
     fn cargo(&self, arguments: &[&str], node: SocketAddr) -> anyhow::Result<String> {
         let mut command = cargo(&self.directory);
         command.args(arguments).env("CARGO_TARGET_DIR", &self.target).env("NODE", node.to_string());
-        process::run(&mut command)
+        sojourn_test_kit::run(&mut command)
     }
 }
 
@@ -210,7 +211,7 @@ fn repository(git: &Path, kept: &Path) -> anyhow::Result<PathBuf> {
             let who = [("NAME", "test"), ("EMAIL", "test@example.invalid"), ("DATE", "2000-01-01T00:00:00Z")];
             command.envs(who.map(|(what, value)| (format!("GIT_{role}_{what}"), value)));
         }
-        process::run(&mut command).map(|out| out.trim().to_owned())
+        sojourn_test_kit::run(&mut command).map(|out| out.trim().to_owned())
     };
     run("init --quiet --initial-branch=main")?;
     run("add --all")?;
@@ -234,13 +235,13 @@ fn packages(kept: &Path) -> anyhow::Result<[PathBuf; 3]> {
         "--target-dir",
     ]);
     command.arg(&made).args(PACKAGES.map(|package| format!("--package={package}")));
-    process::run(&mut command)?;
+    sojourn_test_kit::run(&mut command)?;
     for package in PACKAGES {
         // Cargo looks at times to see what to build, and all files in a package have the same.
         let mut unpack = Command::new("tar");
         unpack.current_dir(&made).args(["--extract", "--touch", "--file"]);
         unpack.arg(format!("package/{package}-{version}.crate"));
-        process::run(&mut unpack)?;
+        sojourn_test_kit::run(&mut unpack)?;
     }
     Ok(PACKAGES.map(|package| made.join(format!("{package}-{version}"))))
 }

@@ -1,10 +1,8 @@
 //! Users of real web frameworks change their region with every request, 80 ms apart.
 
 use anyhow::Context;
-use sojourn_chaos_tests::{
-    process::{RegionOptions, World},
-    sites::{DELAY, Framework, Site, set_consistency, with_users},
-};
+use sojourn_chaos_tests::sites::{DELAY, Framework, Site, set_consistency, with_users};
+use sojourn_test_kit::cluster::{Cluster, Spec};
 
 #[test]
 #[ignore = "third-party applications: run by .ci/full"]
@@ -13,7 +11,7 @@ fn logins_and_logouts_hold_in_all_regions_at_once() -> anyhow::Result<()> {
         return Ok(());
     }
     let _alone = crate::alone();
-    let world = World::start(&RegionOptions { nodes: 1, ..RegionOptions::default() }, DELAY)?;
+    let world = Cluster::start(&Spec { nodes: 1, ..Spec::default() }.in_three_regions(DELAY))?;
     set_consistency(&world, "strong")?;
     for framework in Framework::ALL {
         let sites = world.regions().iter().map(|region| Site::start(framework, region.name(), region.first().resp));

@@ -2,8 +2,12 @@
 
 use crate::app::required;
 use anyhow::{Context, ensure};
-use sojourn_chaos_tests::process::{self, Child, Launch, Region, RegionOptions, wait_until};
 use sojourn_cluster::region::backend::REQUEST_TIMEOUT;
+use sojourn_test_kit::{
+    Child, Launch,
+    cluster::{Region, Spec},
+    wait_until,
+};
 use std::{
     collections::BTreeSet,
     path::Path,
@@ -21,7 +25,7 @@ const TOOL_TIMEOUT: Duration = Duration::from_secs(180);
 fn run(program: &Path, port: u16, arguments: &[&str]) -> anyhow::Result<String> {
     let mut command = Command::new("timeout");
     command.arg(TOOL_TIMEOUT.as_secs().to_string()).arg(program).args(["-p", &port.to_string()]).args(arguments);
-    process::run(&mut command)
+    sojourn_test_kit::run(&mut command)
 }
 
 /// Runs a tool, and up to so many times more if the node has looked in vain for a leader for as long as nodes do: a machine that stands
@@ -58,7 +62,7 @@ fn the_tools_of_redis_work_at_any_node() -> anyhow::Result<()> {
     let programs = ["redis-cli", "redis-benchmark"].map(required);
     let [Some(cli), Some(benchmark)] = programs else { return Ok(()) };
     // One shard: two of three nodes lead nothing.
-    let region = Region::start(&RegionOptions { shards: 1, ..RegionOptions::default() })?;
+    let region = Region::start(&Spec { shards: 1, ..Spec::default() })?;
     redis_cli_looks_at_a_node_that_leads_nothing(&cli, &region)?;
     redis_benchmark_runs_against_any_node_and_overload_is_slow_but_no_error(&benchmark, &region)
 }

@@ -1,6 +1,7 @@
 //! Rolling upgrades from each release: a region's nodes get this build one by one, go back, and get it again, while users visit.
 
-use sojourn_chaos_tests::{process::released, upgrade::upgrade_region};
+use sojourn_chaos_tests::upgrade::upgrade_region;
+use sojourn_test_kit::released;
 
 fn upgrade_from(commit: &str) -> anyhow::Result<()> {
     if !released::are_available() {

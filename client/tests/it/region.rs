@@ -2,7 +2,7 @@
 
 use sojourn_client::{Builder, Client, Session, SessionId};
 use sojourn_core::policy::Policy;
-pub use sojourn_test_kit::region::Region;
+pub use sojourn_test_kit::cluster::in_process::Region;
 use sojourn_test_kit::until_ok;
 use std::time::Duration;
 use tokio::sync::OnceCell;

@@ -1,7 +1,9 @@
 //! Writes that wait for another region (`ack = "geo"`), with real processes that are frozen and killed.
 
-use super::dev::{World, eu, na};
-use sojourn_test_kit::until;
+use sojourn_test_kit::{
+    cluster::{Cluster, eu, na},
+    until,
+};
 use std::time::{Duration, Instant};
 
 /// Longer than a write waits for other regions, and than a read for its home; shorter than any client waits.
@@ -11,7 +13,7 @@ const WRITES: u16 = 40;
 
 #[test]
 fn what_is_acknowledged_outlives_its_region() {
-    let world = World::start(300, &["--regions", "na,eu"]);
+    let world = crate::spec("na,eu", 3).dev();
     world.set_default(&[("ack", "geo")]);
 
     writes_pass_while_another_region_is_up(&world);
@@ -19,7 +21,7 @@ fn what_is_acknowledged_outlives_its_region() {
     what_was_acknowledged_is_in_the_other_region_when_the_first_is_killed(&world);
 }
 
-fn writes_pass_while_another_region_is_up(world: &World) {
+fn writes_pass_while_another_region_is_up(world: &Cluster) {
     // The streams come up after the nodes.
     until("the first write is acknowledged", || world.redis_at(na(0), "SET first v EX 3600") == "+OK");
     for number in 0..10 {
@@ -33,7 +35,7 @@ fn writes_pass_while_another_region_is_up(world: &World) {
     until("theirs is acknowledged", || world.redis_at(eu(0), "SET theirs v EX 3600") == "+OK");
 }
 
-fn without_one_they_are_refused_in_time_and_repeated_later(world: &World) {
+fn without_one_they_are_refused_in_time_and_repeated_later(world: &Cluster) {
     world.dev_all("stop", "eu");
     until("the write is refused for this reason", || {
         let began = Instant::now();
@@ -57,7 +59,7 @@ fn without_one_they_are_refused_in_time_and_repeated_later(world: &World) {
 }
 
 /// Writes until another region has it: a busy one may be late.
-fn acknowledged(world: &World, port: u16, line: &str) {
+fn acknowledged(world: &Cluster, port: u16, line: &str) {
     until("the write is acknowledged", || {
         let answer = world.answer_at(port, line);
         assert!(answer == "+OK" || answer.starts_with("-NOREPLICAS"), "{line}: {answer}");
@@ -65,7 +67,7 @@ fn acknowledged(world: &World, port: u16, line: &str) {
     });
 }
 
-fn what_was_acknowledged_is_in_the_other_region_when_the_first_is_killed(world: &World) {
+fn what_was_acknowledged_is_in_the_other_region_when_the_first_is_killed(world: &Cluster) {
     let sessions = |port| world.answer_at(port, "DBSIZE")[1..].parse::<u16>().expect("a number");
     until("both know the same", || sessions(na(0)) == sessions(eu(0)));
     let before = sessions(eu(0));

@@ -1,8 +1,11 @@
 //! What goes on around a node: signals, supervisors, Sentinel and cluster clients.
 
-use crate::dev::{World, na};
 use rustix::process::{Pid, Signal, kill_process};
-use sojourn_test_kit::{Said, free_ports, until, until_found, until_seen};
+use sojourn_test_kit::{
+    Said,
+    cluster::{Cluster, na},
+    until, until_found, until_seen,
+};
 use std::{
     collections::BTreeSet,
     io::Write,
@@ -17,24 +20,24 @@ const ENDED_WITHIN: Duration = Duration::from_secs(30);
 
 #[test]
 fn a_region_gets_along_with_what_is_around_it() {
-    let world = World::start(100, &["--regions", "na"]);
+    let world = crate::spec("na", 3).dev();
     a_selected_database_can_be_given_to_a_namespace(&world);
     all_sentinels_name_one_primary_and_tell_of_the_next(&world);
     sighup_ends_nobody_and_sigterm_waits_for_no_half_request(&world);
     no_second_node_may_stop(&world);
 }
 
-fn a_selected_database_can_be_given_to_a_namespace(world: &World) {
+fn a_selected_database_can_be_given_to_a_namespace(world: &Cluster) {
     assert_eq!(world.answer_at(1, "SELECT 5"), "+OK");
     world.done(&["namespace", "create", "basket", "--db", "5"]);
 }
 
 /// Sends a command to a node; the lines of what it says from then on.
-fn listen(world: &World, node: u16, command: &str) -> impl Iterator<Item = String> + use<> {
+fn listen(world: &Cluster, node: u16, command: &str) -> impl Iterator<Item = String> + use<> {
     world.send(na(node), &format!("{command}\r\n"))
 }
 
-fn all_sentinels_name_one_primary_and_tell_of_the_next(world: &World) {
+fn all_sentinels_name_one_primary_and_tell_of_the_next(world: &Cluster) {
     let port = |node| listen(world, node, "SENTINEL GET-MASTER-ADDR-BY-NAME cache").nth(4).expect("a port");
     let named = || BTreeSet::from(NODES.map(port));
     let named = until_found("all nodes name the same primary", named, |named| named.len() == 1);
@@ -48,7 +51,7 @@ fn all_sentinels_name_one_primary_and_tell_of_the_next(world: &World) {
     assert!(news.any(|line| line.starts_with("cache 127.0.0.1 ") && line.ends_with(&port_of(&next))));
 }
 
-fn sighup_ends_nobody_and_sigterm_waits_for_no_half_request(world: &World) {
+fn sighup_ends_nobody_and_sigterm_waits_for_no_half_request(world: &Cluster) {
     let pid = Pid::from_raw(world.pids()[2]).expect("a pid");
     let mut half = TcpStream::connect(world.at(22)).expect("connected");
     half.write_all(b"GET /readyz HTTP/1.1\r\nHo").expect("written");
@@ -60,7 +63,7 @@ fn sighup_ends_nobody_and_sigterm_waits_for_no_half_request(world: &World) {
     assert!(asked.elapsed() < ENDED_WITHIN);
 }
 
-fn no_second_node_may_stop(world: &World) {
+fn no_second_node_may_stop(world: &Cluster) {
     let is_needed = |said: &Said| said.code == 1 && said.err.contains("until na-2 is back");
     until_found("a node says that it is needed", || world.run(&["cluster", "ok-to-stop"]), is_needed);
     world.dev(&["start", "na-2"]).done();
@@ -69,10 +72,7 @@ fn no_second_node_may_stop(world: &World) {
 
 #[test]
 fn in_cluster_mode_each_key_counts_at_one_node() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let mut dev = crate::sojourn();
-    dev.env("SOJOURN_RESP_CLUSTER", "true");
-    let world = World::start_in(dev, free_ports(100), directory.path(), &["--regions", "na"]);
+    let world = crate::spec("na", 3).set("resp.cluster", true).dev();
     for key in 0..20 {
         let is_taken = |node: &u16| world.redis_at(na(*node), &format!("SET key:{key} 1")) == "+OK";
         until("its leader takes the key", || NODES.iter().any(is_taken));

@@ -1,8 +1,7 @@
 //! The audit log of running nodes: what people ask for is in it, without ids, and nothing is done that is not.
 
-use crate::dev::World;
 use serde_json::Value;
-use sojourn_test_kit::{Attended, free_ports, until_found};
+use sojourn_test_kit::{Attended, cluster::Cluster, until_found};
 use std::{
     fs,
     io::{BufRead, BufReader},
@@ -25,7 +24,7 @@ fn what_administrators_do_is_recorded() {
     fs::create_dir_all(&full).expect("a directory");
     // Every write to this device finds no room.
     symlink("/dev/full", full.join(FILE)).expect("a link");
-    let world = World::start_with(free_ports(100), directory.path(), &["--regions", "na"]);
+    let world = crate::spec("na", 3).directory(directory.path()).dev();
     world.set_default(&[("fields", "json"), ("user_path", "user")]);
 
     actions_are_recorded_without_ids(&world, &log);
@@ -35,17 +34,17 @@ fn what_administrators_do_is_recorded() {
     a_changed_line_is_found(&world, &log);
 }
 
-fn login(world: &World, id: &str) {
+fn login(world: &Cluster, id: &str) {
     assert_eq!(world.answer_at(1, &format!(r#"SET {id} "{{\"user\":\"{USER}\"}}" EX 3600"#)), "+OK");
 }
 
 /// The lines of a node, or of all.
-fn lines(world: &World, more: &[&str]) -> Vec<Value> {
+fn lines(world: &Cluster, more: &[&str]) -> Vec<Value> {
     let exported = world.done(&[&["audit", "export"][..], more].concat());
     exported.out.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
 }
 
-fn actions_are_recorded_without_ids(world: &World, log: &Path) {
+fn actions_are_recorded_without_ids(world: &Cluster, log: &Path) {
     login(world, ID);
     let listed: Value = world.json(&["session", "list"]);
     world.done(&["session", "get", ID]);
@@ -84,7 +83,7 @@ fn actions_are_recorded_without_ids(world: &World, log: &Path) {
     assert_eq!(world.run(&["audit", "show", "--who", "nobody"]).out.lines().count(), 1);
 }
 
-fn a_full_disk_stops_administration_and_no_session(world: &World, full: &Path) {
+fn a_full_disk_stops_administration_and_no_session(world: &Cluster, full: &Path) {
     let run = |arguments: &[&str]| world.run_at(12, arguments);
     login(world, "kept");
     run(&["session", "destroy", "kept"]).says(1, &["the disk is full"]);
@@ -96,7 +95,7 @@ fn a_full_disk_stops_administration_and_no_session(world: &World, full: &Path) {
     assert_eq!(run(&["session", "destroy", "kept"]).code, 0);
 }
 
-fn lines_of_all_nodes_come_in_one_order_and_can_be_checked(world: &World, directory: &Path) {
+fn lines_of_all_nodes_come_in_one_order_and_can_be_checked(world: &Cluster, directory: &Path) {
     let is_last = |line: &Value| line["node"] == "na-1" && line["outcome"] == "done";
     let all = until_found("the last end is there", || lines(world, &["--all"]), |all| all.last().is_some_and(is_last));
     assert!(all.iter().any(|line| line["node"] == "na-0") && all.is_sorted_by_key(|line| line["at"].as_u64()));
@@ -109,7 +108,7 @@ fn lines_of_all_nodes_come_in_one_order_and_can_be_checked(world: &World, direct
     world.run(&["audit", "export", "--csv"]).says(0, &["\"namespace.set\""]);
 }
 
-fn new_lines_are_followed(world: &World) {
+fn new_lines_are_followed(world: &Cluster) {
     let mut command = crate::sojourn();
     command.args(["audit", "show", "--follow", "--node", &world.at(2)]);
     let mut following = Attended::start(command.stdout(Stdio::piped()));
@@ -119,7 +118,7 @@ fn new_lines_are_followed(world: &World) {
     assert!(lines.by_ref().any(|line| line.contains("rebalance.set")), "then what happens");
 }
 
-fn a_changed_line_is_found(world: &World, log: &Path) {
+fn a_changed_line_is_found(world: &Cluster, log: &Path) {
     world.run(&["audit", "verify", "--all"]).says(0, &["is intact"]);
     let content = fs::read_to_string(log.join(FILE)).expect("a file");
     fs::write(log.join(FILE), content.replacen("session.get", "session.ttl", 1)).expect("written");

@@ -1,14 +1,9 @@
 //! One file that a person writes for a whole region, as an editor on Windows saves it: what the commands say about it, and that the
 //! nodes found their region by it.
 
-use crate::{process::until_ready, wire};
-use sojourn_test_kit::{Attended, Said, free_ports, said};
-use std::{
-    fs,
-    net::SocketAddr,
-    path::Path,
-    process::{Command, Stdio},
-};
+use crate::wire;
+use sojourn_test_kit::{Child, Launch, Said, free_ports, http_get, said, until};
+use std::{fs, net::SocketAddr, path::Path, process::Command};
 
 const NAMES: [&str; 3] = ["na-1", "na-2", "na-3"];
 const PORTS_PER_NODE: u16 = 4;
@@ -45,15 +40,16 @@ async fn nodes_found_a_region_by_one_file() {
     let effective = ask(Some("na-2"), &["show", "--effective"]);
     effective.says(0, &[&listens, "name = \"na-2\" # SOJOURN_NODE_NAME\n", "node.toml:2\n"]);
 
+    // No `Spec`, since the file has to be the nodes' only configuration.
     let start = |name: &&str| {
-        let mut program = sojourn(Some(*name));
-        program.arg("serve").arg("--config").arg(&file).arg("--node-data-dir").arg(directory.path().join(name));
-        Attended::start(program.stdout(Stdio::null()).stderr(Stdio::null()))
+        let launch = Launch::new(*name, crate::program(), directory.path()).variable("SOJOURN_NODE_NAME", *name);
+        Child::start(launch.arguments(["serve", "--config", "node.toml", "--node-data-dir", *name])).expect("started")
     };
     let _nodes = NAMES.each_ref().map(start);
     let resp = |at: u16| SocketAddr::from(([127, 0, 0, 1], first + PORTS_PER_NODE * at + 1));
     for at in 0..3 {
-        until_ready(resp(at)).await;
+        let http = SocketAddr::from(([127, 0, 0, 1], first + PORTS_PER_NODE * at + 3));
+        until("the node is ready", || http_get(http, "/readyz").is_ok_and(|(status, _)| status == 200));
     }
     wire::Client::connect(resp(0)).await.expect("SET cart apples", "+OK").await;
     wire::Client::connect(resp(2)).await.expect("GET cart", r"$6\r\napples").await;

@@ -1,10 +1,9 @@
 //! The setting `consistency`, as Redis clients in three distant regions see it.
 
-use super::{
-    dev::{World, eu, na},
-    region_faults::FAR_APART,
+use sojourn_test_kit::{
+    cluster::{CONTINENTS, Cluster, eu, na},
+    until,
 };
-use sojourn_test_kit::until;
 use std::{
     io::{BufRead, BufReader, Write},
     net::TcpStream,
@@ -17,7 +16,7 @@ const EU: u16 = eu(0);
 const APAC: u16 = 200 + NA;
 
 /// Sends a command to all regions at once. Returns the replies, sorted.
-fn race(world: &World, command: &str) -> Vec<String> {
+fn race(world: &Cluster, command: &str) -> Vec<String> {
     let mut replies = scope(|scope| {
         let clients = [NA, EU, APAC].map(|port| scope.spawn(move || world.redis_at(port, command)));
         Vec::from(clients.map(|client| client.join().expect("a reply")))
@@ -27,19 +26,19 @@ fn race(world: &World, command: &str) -> Vec<String> {
 }
 
 /// How often the node with this Redis port has waited for another region.
-fn waits(world: &World, port: u16) -> u64 {
+fn waits(world: &Cluster, port: u16) -> u64 {
     waits_for(world, port, "")
 }
 
 /// The same for the reasons that begin like this.
-fn waits_for(world: &World, port: u16, reason: &str) -> u64 {
+fn waits_for(world: &Cluster, port: u16, reason: &str) -> u64 {
     let (metrics, series) = (world.metrics(port + 1), format!("sojourn_region_waits_total{{reason=\"{reason}"));
     let lines = metrics.lines().filter(|line| line.starts_with(&series));
     lines.map(|line| line.rsplit(' ').next().and_then(|count| count.parse::<u64>().ok()).expect("a count")).sum()
 }
 
 /// Waits until a region gives this reply without asking another.
-fn wait_for_local_reply(world: &World, port: u16, command: &str, reply: &str) {
+fn wait_for_local_reply(world: &Cluster, port: u16, command: &str, reply: &str) {
     until(&format!("{command} is answered locally"), || {
         let before = waits(world, port);
         assert_eq!(world.answer_at(port, command), reply);
@@ -49,7 +48,7 @@ fn wait_for_local_reply(world: &World, port: u16, command: &str, reply: &str) {
 
 #[test]
 fn a_new_cluster_behaves_like_one_redis() {
-    let world = World::start(300, &FAR_APART);
+    let world = crate::spec("na,eu,apac", 1).delays(CONTINENTS).dev();
     for port in [NA, EU, APAC] {
         until("it is strong", || {
             world.shown_at(port + 1, &["namespace", "show", "default"])["settings"]["consistency"] == "strong"
@@ -67,11 +66,11 @@ fn a_new_cluster_behaves_like_one_redis() {
 }
 
 /// The first `count` lines of the replies to some commands.
-fn replies(world: &World, port: u16, commands: &[&str], count: usize) -> String {
+fn replies(world: &Cluster, port: u16, commands: &[&str], count: usize) -> String {
     Vec::from_iter(world.send(port, &format!("{}\r\n", commands.join("\r\n"))).take(count)).join(" ")
 }
 
-fn keys_of_two_homes_are_used_together(world: &World) {
+fn keys_of_two_homes_are_used_together(world: &Cluster) {
     let script = r#"EVAL "return redis.call('incr', KEYS[1]) + redis.call('incr', KEYS[2])" 2 {3}a {3}b"#;
     let cases: [(&[&str], &str); 5] = [
         (&["MULTI", "INCR {0}a", "INCR {0}b", "EXEC"], "+OK +QUEUED +QUEUED *2 :2 :11"),
@@ -91,7 +90,7 @@ fn keys_of_two_homes_are_used_together(world: &World) {
     });
 }
 
-fn an_id_that_is_used_again_gets_its_home_there(world: &World) {
+fn an_id_that_is_used_again_gets_its_home_there(world: &Cluster) {
     assert_eq!(replies(world, NA, &["SET reused old", "DEL reused"], 2), "+OK :1");
     assert_eq!(world.answer_at(EU, "GET reused"), "$-1");
     assert_eq!(world.answer_at(EU, "SET reused new NX"), "+OK");
@@ -101,7 +100,7 @@ fn an_id_that_is_used_again_gets_its_home_there(world: &World) {
     assert_eq!(world.answer_at(NA, "GET reused"), "newer");
 }
 
-fn a_visitor_extends_and_ends_a_session_with_few_round_trips(world: &World) {
+fn a_visitor_extends_and_ends_a_session_with_few_round_trips(world: &Cluster) {
     assert_eq!(world.answer_at(NA, "SET visited value EX 3600"), "+OK");
     let deadline = |port| world.answer_at(port, "PEXPIRETIME visited")[1..].parse::<u64>().expect("a time");
     let first = deadline(NA);
@@ -120,14 +119,14 @@ fn a_visitor_extends_and_ends_a_session_with_few_round_trips(world: &World) {
     assert_eq!(waits_for(world, NA, "logout"), before, "eu has confirmed it by itself");
 }
 
-fn races_have_one_winner(world: &World, prefix: &str) {
+fn races_have_one_winner(world: &Cluster, prefix: &str) {
     for number in 0..3 {
         assert_eq!(race(world, &format!("SET {prefix}:lock:{number} owner NX EX 600")), ["$-1", "$-1", "+OK"]);
         assert_eq!(race(world, &format!("INCR {prefix}:counter:{number}")), [":1", ":2", ":3"]);
     }
 }
 
-fn reads_are_current(world: &World) {
+fn reads_are_current(world: &Cluster) {
     // Replication to apac takes 150 ms, so each of these reads would be stale without a recall.
     wait_for_local_reply(world, APAC, "GET session", "$-1");
     assert_eq!(world.answer_at(NA, "SET session first NX EX 3600"), "+OK");
@@ -140,7 +139,7 @@ fn reads_are_current(world: &World) {
 
 #[test]
 fn a_partitioned_region_confirms_no_logout_and_blocks_no_login_elsewhere() {
-    let world = World::start(300, &FAR_APART);
+    let world = crate::spec("na,eu,apac", 1).delays(CONTINENTS).dev();
     world.set_default(&[("consistency", "local")]);
     // Long enough that no failover happens in this test.
     world.done(&["region", "policy", "--lease", "5m"]);
@@ -167,7 +166,7 @@ fn a_partitioned_region_confirms_no_logout_and_blocks_no_login_elsewhere() {
 }
 
 /// Needs `cart` at home in apac, which has just become unreachable.
-fn later_commands_start_while_one_waits(world: &World) {
+fn later_commands_start_while_one_waits(world: &Cluster) {
     let mut shared = TcpStream::connect(world.at(NA)).expect("connected");
     shared.write_all(b"INCR cart\r\n").expect("written");
     until("it is forwarded", || waits_for(world, NA, "remote_write") > 0);
@@ -183,7 +182,7 @@ fn later_commands_start_while_one_waits(world: &World) {
 
 #[test]
 fn subscribers_are_counted_on_all_nodes_that_a_message_reaches() {
-    let world = World::start(100, &["--regions", "na"]);
+    let world = crate::spec("na", 3).dev();
     let mut subscribers = [0, 1, 1].map(|node| world.send(na(node), "SUBSCRIBE news\r\n"));
     subscribers.iter_mut().for_each(|lines| assert_eq!(lines.nth(5).as_deref(), Some(":1")));
     let counted = || replies(&world, na(2), &["PUBSUB NUMSUB news other"], 7);

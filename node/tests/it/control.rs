@@ -1,8 +1,7 @@
 //! Three regions of real processes agree on who acts for whom.
 
-use super::dev::{World, entry};
 use serde_json::Value;
-use sojourn_test_kit::{Attended, until, until_found, until_seen};
+use sojourn_test_kit::{Attended, client::cli::entry, cluster::Cluster, until, until_found, until_seen};
 use std::{
     io::{BufRead, BufReader},
     process::Stdio,
@@ -20,9 +19,8 @@ const REGIONS: [(&str, u16); 3] = [("na", 2), ("eu", 102), ("apac", 202)];
 
 #[test]
 fn three_regions_agree_and_decide_over_a_lost_one() {
-    // Nothing is said of regions: three are started.
     let began = Instant::now();
-    let world = World::start(400, &[]);
+    let world = crate::spec("na,eu,apac", 3).dev();
 
     what_is_called_ready_can_lose_a_region(&world, began.elapsed() < MEET_MAX);
     all_nodes_know_the_three_regions(&world);
@@ -34,7 +32,7 @@ fn three_regions_agree_and_decide_over_a_lost_one() {
 }
 
 /// What the node with this HTTP port says of the regions.
-fn status_at(world: &World, port: u16) -> Value {
+fn status_at(world: &Cluster, port: u16) -> Value {
     until_found("the node answers", || world.shown_at(port, &["region", "status"]), |status| !status.is_null())
 }
 
@@ -56,7 +54,7 @@ fn voters(status: &Value) -> usize {
     status["control"]["voters"].as_array().map_or(0, Vec::len)
 }
 
-fn what_is_called_ready_can_lose_a_region(world: &World, was_waited_for: bool) {
+fn what_is_called_ready_can_lose_a_region(world: &Cluster, was_waited_for: bool) {
     let is_ready =
         |status: &Value| voters(status) == 9 && REGIONS.iter().all(|(name, _)| region(status, name)["leased"] == true);
     for (_, first) in REGIONS {
@@ -66,7 +64,7 @@ fn what_is_called_ready_can_lose_a_region(world: &World, was_waited_for: bool) {
     }
 }
 
-fn all_nodes_know_the_three_regions(world: &World) {
+fn all_nodes_know_the_three_regions(world: &Cluster) {
     for (_, first) in REGIONS {
         for node in 0..3 {
             until("a node knows all regions, and who votes for them", || {
@@ -81,7 +79,7 @@ fn all_nodes_know_the_three_regions(world: &World) {
     assert!(text.starts_with("Control group: ") && text.contains("automatic failover, lease 10s"), "{text}");
 }
 
-fn what_one_region_decides_the_others_see(world: &World) {
+fn what_one_region_decides_the_others_see(world: &Cluster) {
     seen_at_once(
         || drop(world.done_at(212, &["region", "drain", "na"])),
         || region(&status_at(world, 212), "na")["draining"] == true,
@@ -95,7 +93,7 @@ fn what_one_region_decides_the_others_see(world: &World) {
     });
 }
 
-fn a_namespace_is_the_same_in_all_regions(world: &World) {
+fn a_namespace_is_the_same_in_all_regions(world: &Cluster) {
     let act = |act: &[&str], port: u16| world.run_at(port, &[&["namespace"], act].concat());
     let done = |act: &[&str], port: u16| drop(world.done_at(port, &[&["namespace"], act].concat()));
     let setting = |port: u16, name: &str| world.shown_at(port, &["namespace", "show", "shop"])["settings"][name].take();
@@ -112,7 +110,7 @@ fn a_namespace_is_the_same_in_all_regions(world: &World) {
     until("it is gone in another region", || act(&["show", "shop"], 202).code == 1);
 }
 
-fn the_loss_of_a_voter_is_survived(world: &World) {
+fn the_loss_of_a_voter_is_survived(world: &Cluster) {
     let leader = || status_at(world, 2)["control"]["leader"].take();
     let leader = until_found("the control group has a leader", leader, Value::is_object);
     let (of, node) = (leader["region"].as_str().expect("a region"), leader["node"].as_u64().expect("a node"));
@@ -137,7 +135,7 @@ fn the_loss_of_a_voter_is_survived(world: &World) {
     });
 }
 
-fn wishes_that_cannot_be_are_refused_with_what_to_do(world: &World) {
+fn wishes_that_cannot_be_are_refused_with_what_to_do(world: &Cluster) {
     for (wish, says) in [
         (["failback", "eu"], "eu is already primary for its own sessions"),
         (["failover", "mars"], "region mars not found in this cluster; its regions are na, eu, apac"),
@@ -151,7 +149,7 @@ fn wishes_that_cannot_be_are_refused_with_what_to_do(world: &World) {
     world.run(&["region", "policy", "--lease", "10ms"]).reports(1, &["the lease must be 1000 to"]);
 }
 
-fn a_region_that_is_given_up_is_fenced_and_the_others_are_asked(world: &World) {
+fn a_region_that_is_given_up_is_fenced_and_the_others_are_asked(world: &Cluster) {
     let before = region(&status_at(world, 102), "na")["epoch"].as_u64().expect("an epoch");
     world.dev_all("kill", "na");
     until("two regions have a leader", || status_at(world, 112)["control"]["leader"]["region"].is_string());
@@ -167,8 +165,8 @@ fn a_region_that_is_given_up_is_fenced_and_the_others_are_asked(world: &World) {
 }
 
 /// A cluster in which na is ready for its failback, but is partitioned and so cannot catch up.
-fn with_lagging_region() -> World {
-    let world = World::start(300, &["--nodes", "1"]);
+fn with_lagging_region() -> Cluster {
+    let world = crate::spec("na,eu,apac", 1).dev();
     until("na is reconciled after a failover", || {
         let status = status_at(&world, 102);
         let na = region(&status, "na");

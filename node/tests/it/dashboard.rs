@@ -1,6 +1,5 @@
 //! The dashboard in a real browser, before a real world of which nodes are killed.
 
-use crate::dev::World;
 use sojourn_test_kit::{required, said, until};
 use std::{
     fs,
@@ -15,7 +14,7 @@ const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/browser");
 fn somebody_who_is_woken_sees_what_is_wrong_and_mends_it() {
     let [Some(node), Some(npm), Some(chromium)] = ["node", "npm", "chromium"].map(required) else { return };
     let scripts = installed(&npm);
-    let world = World::start(100, &["--regions", "na"]);
+    let world = crate::spec("na", 3).dev();
     world.set_default(&[("fields", "json"), ("user_path", "user")]);
     let mut client = redis::Client::open(("127.0.0.1", world.base_port + 1)).expect("an address");
     for (id, user) in [("a", "ada"), ("b", "ada"), ("c", "ada"), ("d", "<img src=x onerror=alert(1)>")] {

@@ -1,10 +1,9 @@
 //! `sojourn doctor` with a healthy world and an unwell one. A real Prometheus watches both with the alerts and the dashboard of `deploy`.
 
-use crate::dev::World;
 use serde_json::Value;
 use sojourn_gateway::notation::parse_duration;
 use sojourn_test_kit::{
-    Attended, Launch, Said, free_ports, required, run, said, servers::Server, until, until_found, until_seen,
+    Attended, Launch, Said, cluster::Cluster, required, run, said, servers::Server, until, until_found, until_seen,
 };
 use std::{
     fs,
@@ -56,7 +55,7 @@ fn a_world_is_well_until_a_node_is_lost_and_mended_as_the_doctor_says() {
     let directory = tempfile::tempdir().expect("a directory");
     // Remedies are for who stands where `sojourn dev` was started.
     let data_dir = directory.path().join(".data/dev");
-    let world = World::start_with(free_ports(300), &data_dir, &[]);
+    let world = crate::spec("na,eu,apac", 3).directory(&data_dir).dev();
     let prometheus = Prometheus::start(world.base_port);
 
     nothing_is_said_of_a_healthy_world(&world);
@@ -78,7 +77,7 @@ fn a_world_is_well_until_a_node_is_lost_and_mended_as_the_doctor_says() {
 }
 
 /// A few visits in each region.
-fn visit(world: &World) {
+fn visit(world: &Cluster) {
     for (number, port) in [1, 101, 201].into_iter().enumerate() {
         world.redis_at(port, &format!("SET sess:{number} value EX 3600"));
         world.redis_at(port, &format!("GET sess:{number}"));
@@ -86,11 +85,11 @@ fn visit(world: &World) {
 }
 
 /// Waits until the doctor says this to people.
-fn until_said(what: &str, arguments: &[&str], is_it: impl Fn(&Said) -> bool, world: &World) {
+fn until_said(what: &str, arguments: &[&str], is_it: impl Fn(&Said) -> bool, world: &Cluster) {
     until_found(what, || world.run(&[&["doctor"][..], &LENIENT, arguments].concat()), is_it);
 }
 
-fn nothing_is_said_of_a_healthy_world(world: &World) {
+fn nothing_is_said_of_a_healthy_world(world: &Cluster) {
     // Regions that have just met may still compare their copies. It finds the other regions by itself.
     let is_well = |said: &Said| {
         let begins = said.out.starts_with("All checks passed: leaders, regions, nodes, ");
@@ -101,18 +100,18 @@ fn nothing_is_said_of_a_healthy_world(world: &World) {
     assert!(nobody.code == 3 && nobody.out.starts_with("No region could be checked."), "{nobody:?}");
 }
 
-fn a_page_shows_the_world(world: &World) {
+fn a_page_shows_the_world(world: &Cluster) {
     visit(world);
     until("sessions are counted", || world.done(&["session", "stats"]).out.contains("\ndefault  "));
     until("the page shows all nodes", || first_line_of_top(world).starts_with("3 regions, 9 of 9 nodes ready, "));
 }
 
-fn first_line_of_top(world: &World) -> String {
+fn first_line_of_top(world: &Cluster) -> String {
     let mut top = Attended::start(crate::sojourn().args(["top", "--node", &world.at(2)]).stdout(Stdio::piped()));
     BufReader::new(top.0.stdout.take().expect("piped")).lines().next().expect("a line").expect("text")
 }
 
-fn no_alert_fires_and_every_panel_has_data(prometheus: &Prometheus, world: &World) {
+fn no_alert_fires_and_every_panel_has_data(prometheus: &Prometheus, world: &Cluster) {
     until("Prometheus has looked twenty times", || {
         visit(world);
         !prometheus.ask("min(count_over_time(up[5m])) >= 20").is_empty()
@@ -141,7 +140,7 @@ fn no_alert_fires_and_every_panel_has_data(prometheus: &Prometheus, world: &Worl
 }
 
 /// Kills a node that does not vote for its region, and returns its name.
-fn a_lost_node_is_said(world: &World) -> String {
+fn a_lost_node_is_said(world: &Cluster) -> String {
     let status = world.json(&["region", "status"]);
     let node = if status["regions"][0]["voter"] == 2 { "na-2" } else { "na-1" };
     world.dev(&["kill", node]).done();
@@ -152,7 +151,7 @@ fn a_lost_node_is_said(world: &World) -> String {
     node.to_owned()
 }
 
-fn the_remedy_mends_it(world: &World, node: &str, directory: &Path) {
+fn the_remedy_mends_it(world: &Cluster, node: &str, directory: &Path) {
     let remedy = &format!("sojourn dev start {node}");
     let findings = || world.findings(&LENIENT).1;
     let is_first = |findings: &Vec<Value>| findings.first().is_some_and(|first| first["remedy"] == *remedy);

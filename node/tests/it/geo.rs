@@ -1,7 +1,6 @@
 //! Where addresses are, as an operator asks: with real database files and real addresses.
 
-use crate::process::Process;
-use sojourn_test_kit::{Said, said};
+use sojourn_test_kit::{Said, cluster::Cluster, said};
 use std::path::Path;
 
 /// The database that is built in, as a file.
@@ -11,8 +10,8 @@ fn sojourn(arguments: &[&str]) -> Said {
     said(crate::sojourn().args(arguments))
 }
 
-fn route(node: &Process, address: &str) -> serde_json::Value {
-    let told = sojourn(&["region", "route", address, "-o", "json", "--node", &node.http.to_string()]).done();
+fn route(node: &Cluster, address: &str) -> serde_json::Value {
+    let told = sojourn(&["region", "route", address, "-o", "json", "--node", &node.first().http.to_string()]).done();
     serde_json::from_str(&told).expect("JSON")
 }
 
@@ -23,7 +22,7 @@ async fn an_operator_is_told_where_an_address_would_be_at_home() {
     std::fs::copy(COUNTRIES, &file).expect("copied");
     let database = file.display().to_string();
     let flags = ["--region-name", "eu", "--region-id", "1", "--geo-database", &database, "--geo-countries", "ZA=eu"];
-    let node = Process::start_with(&flags).await;
+    let node = crate::spec("na", 1).flags(&flags).serve();
     let london = route(&node, "81.2.69.142");
     assert_eq!(
         (&london["country"], &london["region"], &london["why"]),
@@ -35,7 +34,7 @@ async fn an_operator_is_told_where_an_address_would_be_at_home() {
     assert_eq!(route(&node, "8.8.8.8")["why"], "nearest");
     assert_eq!(route(&node, "[::ffff:127.0.0.1]:5000")["why"], "placeless");
     // For people, too.
-    let node_address = node.http.to_string();
+    let node_address = node.first().http.to_string();
     let text = sojourn(&["region", "route", "2001:630::1", "--node", &node_address]).done();
     assert!(text.contains("why          the routing table maps GB to eu\n"), "{text}");
     let refused = sojourn(&["region", "route", "example.org", "--node", &node_address]);

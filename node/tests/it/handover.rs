@@ -1,8 +1,11 @@
 //! A region of real processes is lost, others act for it, and it comes back.
 
-use super::dev::{World, entry, eu, na};
 use serde_json::Value;
-use sojourn_test_kit::until;
+use sojourn_test_kit::{
+    client::cli::entry,
+    cluster::{Cluster, eu, na},
+    until,
+};
 use std::time::{Duration, Instant};
 
 const fn apac(node: u16) -> u16 {
@@ -31,7 +34,7 @@ fn others_act_for_a_region_that_stops_and_it_acknowledges_nothing_stale_when_it_
 
 /// The whole story; or what was late in its beginning.
 fn tell() -> Result<(), String> {
-    let world = World::start(400, &["--regions", "na,eu,apac"]);
+    let world = crate::spec("na,eu,apac", 3).dev();
     write_under_leases(&world);
     log_in(&world);
     an_heir_acts_within_the_lease_and_a_moment(&world)?;
@@ -42,11 +45,11 @@ fn tell() -> Result<(), String> {
 }
 
 /// What the node with this Redis port says of region `name`.
-fn region(world: &World, port: u16, name: &str) -> Value {
+fn region(world: &Cluster, port: u16, name: &str) -> Value {
     entry(&world.shown_at(port + 1, &["region", "status"])["regions"], "region", name).clone()
 }
 
-fn write_under_leases(world: &World) {
+fn write_under_leases(world: &Cluster) {
     until("the regions agree", || region(world, eu(0), "apac")["phase"] == "serving");
     // While nodes start, the measured round trips may be too long for this lease.
     until("the lease is accepted", || {
@@ -58,14 +61,14 @@ fn write_under_leases(world: &World) {
 }
 
 /// Sessions of users who came in through na.
-fn log_in(world: &World) {
+fn log_in(world: &Cluster) {
     for number in 0..20 {
         let set = || world.redis_at(na(number % 3), &format!("SET sess:{number} first EX 3600"));
         until("na writes", || set() == "+OK");
     }
 }
 
-fn an_heir_acts_within_the_lease_and_a_moment(world: &World) -> Result<(), String> {
+fn an_heir_acts_within_the_lease_and_a_moment(world: &Cluster) -> Result<(), String> {
     until("eu holds what na has written", || world.redis_at(eu(1), "DBSIZE") == ":20");
     let parted = Instant::now();
     // Written and acknowledged while na has its lease still, and heard of by nobody else.
@@ -94,7 +97,7 @@ fn an_heir_acts_within_the_lease_and_a_moment(world: &World) -> Result<(), Strin
     Ok(())
 }
 
-fn what_was_written_before_is_there(world: &World) {
+fn what_was_written_before_is_there(world: &Cluster) {
     until("who does not act asks who does", || world.redis_at(apac(1), "GET sess:0") == "second");
     for number in 1..20_u16 {
         for port in [eu(number % 3), apac(number % 3)] {
@@ -114,7 +117,7 @@ fn what_was_written_before_is_there(world: &World) {
     assert_eq!(world.answer_at(apac(2), "SET new:1 fresh EX 3600"), "+OK", "a new visitor");
 }
 
-fn what_goes_on_acknowledges_nothing_stale(world: &World) {
+fn what_goes_on_acknowledges_nothing_stale(world: &Cluster) {
     world.dev(&["cont", "na"]).done();
     world.dev(&["wan", "heal"]).done();
     // From the first moment on: an answer is as the others have it, or none.
@@ -136,11 +139,11 @@ fn what_goes_on_acknowledges_nothing_stale(world: &World) {
 }
 
 /// What `region conflicts` says at the node with this Redis port.
-fn conflicts(world: &World, port: u16, more: &[&str]) -> String {
+fn conflicts(world: &Cluster, port: u16, more: &[&str]) -> String {
     world.done_at(port + 1, &[&["region", "conflicts"], more].concat()).out
 }
 
-fn what_lost_is_shown_in_every_region(world: &World) {
+fn what_lost_is_shown_in_every_region(world: &Cluster) {
     until("what na wrote is settled", || region(world, eu(0), "na")["orphans"]["journaled"] == 1);
     for port in [na(2), eu(1), apac(0)] {
         until("the journal says so", || conflicts(world, port, &["--show-ids"]).contains("sess:4"));

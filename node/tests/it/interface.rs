@@ -1,14 +1,11 @@
 //! What was offered stays. `tests/released/interface.txt` lists what people and their programs use: commands, flags, keys, routes,
 //! messages, figures. This build must have all of it, and what it adds is recorded there.
 
-use crate::{
-    dev::World,
-    wire::{self, bulk, parts, shown},
-};
+use crate::wire::{self, bulk, parts, shown};
 use serde_json::{Value, json};
 use sojourn_node::{cli, config::KEYS};
 use sojourn_proto::sessions::{CLIENT_ADDRESS_METADATA, NAMESPACE_METADATA, PASSWORD_METADATA};
-use sojourn_test_kit::{PATIENCE, Request, until, until_found};
+use sojourn_test_kit::{PATIENCE, Request, cluster::Cluster, until, until_found};
 use std::{
     collections::BTreeSet,
     env, fs,
@@ -76,7 +73,7 @@ async fn offered(recorded: &Lines) -> Lines {
     messages(&mut lines);
     client(&mut lines);
 
-    let world = World::start(200, &["--regions", "na,eu", "--nodes", "1"]);
+    let world = crate::spec("na,eu", 1).dev();
     for (meaning, arguments) in [
         ("done", ["session", "count"]),
         ("failed", ["export", "--namespace=nowhere"]),
@@ -193,7 +190,7 @@ fn files(directory: &Path) -> Vec<PathBuf> {
 }
 
 /// Asks the first node over HTTP: the status and, if it is JSON, the answer.
-fn ask(world: &World, method: &str, path: &str, json: &str) -> (u16, Value) {
+fn ask(world: &Cluster, method: &str, path: &str, json: &str) -> (u16, Value) {
     let request = Request { method, json, timeout: PATIENCE, ..Request::get(path) };
     let answer = request.send(([127, 0, 0, 1], world.base_port + 2).into()).expect("answered");
     (answer.status, serde_json::from_str(&answer.body).unwrap_or_default())
@@ -214,7 +211,7 @@ fn names(before: &str, answer: &Value, lines: &mut Lines) {
 }
 
 /// What requests answer that say something. Names that applications choose are `*` here.
-fn answers(world: &World, lines: &mut Lines) {
+fn answers(world: &Cluster, lines: &mut Lines) {
     let sessions = json!([
         {"id": "k", "fields": {"*": "1"}, "user": "u", "labels": {"*": "1"}},
         {"id": "s", "value": "1"},
@@ -257,7 +254,7 @@ fn answers(world: &World, lines: &mut Lines) {
 }
 
 /// All routes of the HTTP endpoint.
-fn routes(world: &World, lines: &mut Lines) {
+fn routes(world: &Cluster, lines: &mut Lines) {
     for (before, source) in ROUTES {
         declared(source)
             .into_iter()
@@ -294,7 +291,7 @@ fn declared(source: &str) -> Vec<(&'static str, &str)> {
 }
 
 /// What a route takes, or what it answers if it only shows something.
-fn requests(world: &World, method: &str, path: &str, lines: &mut Lines) {
+fn requests(world: &Cluster, method: &str, path: &str, lines: &mut Lines) {
     let (route, path) = (format!("http {method} {path}"), path.replace("{name}", NAMESPACE));
     if method == "GET" {
         names(&format!("{route} gives "), &ask(world, method, &path, "").1, lines);
@@ -310,7 +307,7 @@ fn requests(world: &World, method: &str, path: &str, lines: &mut Lines) {
 }
 
 /// The figures for Prometheus, with the names of their labels.
-fn metrics(world: &World, lines: &mut Lines) {
+fn metrics(world: &Cluster, lines: &mut Lines) {
     let has_streams = |text: &String| text.contains("sojourn_stream_lag_seconds{");
     let text = until_found("the regions follow each other", || world.metrics(2), has_streams);
     for line in text.lines().filter(|line| line.starts_with("sojourn_")) {

@@ -1,8 +1,11 @@
 //! One sorted set of all sessions, as Spring Session keeps it, in three regions.
 
-use crate::dev::{World, entry, eu, na};
 use redis::{Connection, cmd};
-use sojourn_test_kit::{until, until_found, until_seen};
+use sojourn_test_kit::{
+    client::cli::entry,
+    cluster::{Cluster, eu, na},
+    until, until_found, until_seen,
+};
 use std::collections::BTreeMap;
 
 const INDEX: &str = "spring:session:sessions:expirations";
@@ -14,7 +17,7 @@ fn member(number: u64) -> String {
 }
 
 struct Index<'a> {
-    world: &'a World,
+    world: &'a Cluster,
     key: &'static str,
     /// The members by score, which is unique.
     expected: BTreeMap<u64, String>,
@@ -92,7 +95,7 @@ impl Index<'_> {
 }
 
 fn an_index_is_replicated_moved_and_restored(members: u64, nodes: u16) {
-    let world = World::start(300, &["--nodes", &nodes.to_string()]);
+    let world = crate::spec("na,eu,apac", nodes.into()).dev();
     let manual = include_str!("../../../docs/using.md");
     let command = manual.lines().find_map(|line| line.trim().strip_prefix("sojourn namespace set default --size-max "));
     // With `local`, each region answers from its replica.

@@ -41,6 +41,7 @@ mod wire;
 mod world;
 
 use sojourn_test_kit::{
+    cluster::Spec,
     required,
     servers::{self, Server},
 };
@@ -54,6 +55,11 @@ fn program() -> String {
 /// A command that runs it.
 fn sojourn() -> Command {
     Command::new(program())
+}
+
+/// A cluster of it, with regions such as `na,eu` and so many nodes in each.
+fn spec(regions: &str, nodes: usize) -> Spec {
+    Spec { cli: Some(program().into()), ..Spec::new(regions, nodes).program(program()) }
 }
 
 /// A real `redis-server` that is asked the same as Sojourn, where there is one.

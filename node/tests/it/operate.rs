@@ -1,8 +1,7 @@
 //! Commands that change a region, as a person at a terminal and as a script use them.
 
-use crate::dev::World;
 use serde_json::{Value, json};
-use sojourn_test_kit::{Said, until, until_found};
+use sojourn_test_kit::{Said, cluster::Cluster, until, until_found};
 use std::{
     io::Write,
     process::{Command, Stdio},
@@ -10,7 +9,7 @@ use std::{
 
 #[test]
 fn people_are_asked_scripts_are_told_and_both_see_the_whole_region() {
-    let world = World::start(100, &["--regions", "na"]);
+    let world = crate::spec("na", 3).dev();
 
     a_script_is_told_and_goes_on(&world);
     a_person_is_asked_and_watches(&world);
@@ -20,7 +19,7 @@ fn people_are_asked_scripts_are_told_and_both_see_the_whole_region() {
 }
 
 /// Runs a line with `sojourn` at a terminal of its own, where somebody types this.
-fn at_terminal(world: &World, command: &str, typed: &str) -> Said {
+fn at_terminal(world: &Cluster, command: &str, typed: &str) -> Said {
     let nodes = [world.at(2), world.at(12)].join(",");
     let line = command.replacen("sojourn", &crate::program(), 1);
     let mut terminal = Command::new("script");
@@ -31,12 +30,12 @@ fn at_terminal(world: &World, command: &str, typed: &str) -> Said {
     running.wait_with_output().expect("it ends").into()
 }
 
-fn is_draining(world: &World, node: &str) -> bool {
+fn is_draining(world: &Cluster, node: &str) -> bool {
     let members = world.json(&["cluster", "members"])["members"].take();
     members.as_array().expect("members").iter().any(|member| member["node"] == node && member["draining"] == true)
 }
 
-fn a_script_is_told_and_goes_on(world: &World) {
+fn a_script_is_told_and_goes_on(world: &Cluster) {
     let plan = world.json(&["cluster", "drain", "na-2", "--dry-run"]);
     // Three nodes have all replicas, so none can take another one.
     assert_eq!((&plan["kept"][0]["node"], &plan["spare_nodes"]), (&"na-2".into(), &1.into()), "{plan}");
@@ -55,7 +54,7 @@ fn a_script_is_told_and_goes_on(world: &World) {
     assert!(yaml.out.starts_with("---\n") && yaml.out.contains("\nregion: na\n"), "{yaml:?}");
 }
 
-fn a_person_is_asked_and_watches(world: &World) {
+fn a_person_is_asked_and_watches(world: &Cluster) {
     let refused = at_terminal(world, "sojourn cluster drain na-1", "n\n");
     refused.prints(1, &["Continue? [y/N]"]);
     assert!(refused.out.contains("nothing was changed") && !is_draining(world, "na-1"), "{refused:?}");
@@ -71,7 +70,7 @@ fn a_person_is_asked_and_watches(world: &World) {
     until("the node has heard of it", || !is_draining(world, "na-1"));
 }
 
-fn what_destroys_takes_a_name(world: &World) {
+fn what_destroys_takes_a_name(world: &Cluster) {
     world.done(&["namespace", "create", "shop"]);
     at_terminal(world, "sojourn namespace drop shop", "y\n").prints(1, &["Type shop to continue"]);
     let piped = at_terminal(world, "set -m; sojourn namespace drop shop 2>&1 | cat >/dev/null", "\n");
@@ -86,7 +85,7 @@ fn what_destroys_takes_a_name(world: &World) {
     until("the node has heard of it", || world.run(&["namespace", "show", "shop"]).code == 1);
 }
 
-fn sessions_are_ended_as_they_are_listed(world: &World) {
+fn sessions_are_ended_as_they_are_listed(world: &Cluster) {
     let unknown = world.done(&["session", "revoke", "8"]).out;
     assert!(
         unknown.contains("does not know which users they belong to") && !unknown.contains("logged out"),
@@ -102,12 +101,12 @@ fn sessions_are_ended_as_they_are_listed(world: &World) {
 }
 
 /// What a node tells of all, once it misses no others than these and all sessions are counted. It waits a second for each.
-fn stats(world: &World, silent: &[&str]) -> Value {
+fn stats(world: &Cluster, silent: &[&str]) -> Value {
     let is_whole = |told: &Value| told["silent"] == json!(silent) && told["sessions"] == 3;
     until_found("the node tells of all others", || world.get("/v1/stats"), is_whole)
 }
 
-fn figures_are_those_of_all_nodes(world: &World) {
+fn figures_are_those_of_all_nodes(world: &Cluster) {
     for (port, id) in [(1, "a"), (11, "b"), (21, "c")] {
         assert_eq!(world.answer_at(port, &format!("SET {id} v EX 3600")), "+OK");
     }

@@ -1,8 +1,7 @@
 //! A namespace that refuses ids that were destroyed (`after_destroy = "refuse"`), in three regions: whoever ended a session, and
 //! wherever somebody begins another one under its id.
 
-use super::dev::World;
-use sojourn_test_kit::until;
+use sojourn_test_kit::{cluster::Cluster, until};
 
 /// Where the Redis port of a region's only node is, from the first port on.
 const fn port(region: u16) -> u16 {
@@ -16,7 +15,7 @@ const BEGINNINGS: [&str; 5] = ["SET {} new EX 3600", "SET {} new NX EX 3600", "H
 
 #[test]
 fn an_id_that_was_destroyed_through_one_region_is_refused_through_every_other() {
-    let world = World::start(400, &["--regions", "na,eu,apac", "--nodes", "1"]);
+    let world = crate::spec("na,eu,apac", 1).dev();
     world.done(&["namespace", "set", "default", "--after-destroy", "refuse"]);
     let shown = |region| world.run_at(port(region) + 1, &["namespace", "show", "default", "-o", "json"]).out;
     until("all regions refuse", || (0..REGIONS).all(|region| shown(region).contains("\"refuse\"")));
@@ -36,7 +35,7 @@ fn id((home, ends, begins): (u16, u16, u16)) -> String {
     format!("sess:{home}:{ends}:{begins}")
 }
 
-fn refuses(world: &World, at: u16, id: &str) {
+fn refuses(world: &Cluster, at: u16, id: &str) {
     for beginning in BEGINNINGS {
         let said = world.answer_at(at, &beginning.replace("{}", id));
         assert!(said.starts_with("-ERR") && said.contains("destroyed"), "{beginning} {id} at {at}: {said}");
@@ -47,7 +46,7 @@ fn refuses(world: &World, at: u16, id: &str) {
     }
 }
 
-fn at_once(world: &World) {
+fn at_once(world: &Cluster) {
     for triple in triples() {
         let (home, ends, begins) = triple;
         let id = id(triple);
@@ -57,7 +56,7 @@ fn at_once(world: &World) {
     }
 }
 
-fn once_all_have_heard(world: &World) {
+fn once_all_have_heard(world: &Cluster) {
     until("all regions have let the sessions go", || {
         (0..REGIONS).all(|region| world.redis_at(port(region), "DBSIZE") == ":0")
     });
@@ -66,7 +65,7 @@ fn once_all_have_heard(world: &World) {
     }
 }
 
-fn while_the_region_that_knows_is_cut_off(world: &World) {
+fn while_the_region_that_knows_is_cut_off(world: &Cluster) {
     until("the session is written", || world.redis_at(port(0), "SET sess:cut v EX 3600") == "+OK");
     for pair in ["na-eu", "na-apac"] {
         world.dev(&["wan", "cut", pair]).done();
@@ -85,7 +84,7 @@ fn while_the_region_that_knows_is_cut_off(world: &World) {
 }
 
 /// Tombstones stand as they did: it is the namespace that refuses.
-fn until_the_namespace_says_otherwise(world: &World) {
+fn until_the_namespace_says_otherwise(world: &Cluster) {
     world.done(&["namespace", "set", "default", "--after-destroy", "create"]);
     for triple in triples().filter(|(home, ends, _)| home != ends) {
         let (_, _, begins) = triple;

@@ -1,122 +1,82 @@
 //! Faults between regions that once lost data or stopped the cluster, on real processes. Each runs in a new cluster, and
 //! in one that was upgraded from the third release in the middle of a failover.
 
-use super::dev::{World, entry, eu, na};
 use serde_json::Value;
-use sojourn_test_kit::{free_ports, released, until, until_found};
+use sojourn_test_kit::{
+    client::cli::entry,
+    cluster::{CONTINENTS, Cluster, Spec, eu, na},
+    released, until, until_found,
+};
 use std::{
-    ops::Deref,
-    process::Command,
     thread::sleep,
     time::{Duration, Instant},
 };
-use tempfile::TempDir;
 
 /// The Redis port of the first node of each region.
 const NA: u16 = na(0);
 const EU: u16 = eu(0);
 const APAC: u16 = 200 + NA;
 
-/// Three regions, one node each, at the distances of the continents.
-pub const FAR_APART: [&str; 4] = ["--nodes", "1", "--wan-delay", "na-eu=80ms,na-apac=150ms,eu-apac=120ms"];
-
-struct Cluster {
-    world: World,
-    /// After the nodes, so that it is removed after they have ended.
-    _directory: Option<TempDir>,
+/// Three regions of one node each.
+fn small() -> Spec {
+    crate::spec("na,eu,apac", 1)
 }
 
-impl Deref for Cluster {
-    type Target = World;
-
-    fn deref(&self) -> &World {
-        &self.world
-    }
+/// A cluster whose nodes were all killed, and replaced by this build, while eu was primary for na. It is finalized in
+/// that state, and then failed back.
+fn upgraded(spec: Spec) -> Cluster {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut cluster = spec.program(released::sojourn(released::THIRD, directory.path()).expect("the release")).dev();
+    assert_eq!(cluster.answer_at(NA, "SET before-upgrade kept EX 3600"), "+OK");
+    cluster.done_at(EU + 1, &["region", "failover", "na"]);
+    until("na has a new primary", || region(&cluster, "na")["phase"] == "returning");
+    cluster.kill_dev();
+    cluster.start_dev(crate::program().as_ref()).expect("this build starts");
+    until("the upgrade is finalized", || cluster.run_at(NA + 1, &["cluster", "upgrade", "finalize"]).code == 0);
+    fail_back(&cluster, "na");
+    assert_eq!(cluster.answer_at(NA, "GETDEL before-upgrade"), "kept");
+    cluster
 }
 
-impl Cluster {
-    fn new(flags: &[&str]) -> Self {
-        Self { world: World::start(300, flags), _directory: None }
-    }
-
-    /// A cluster whose nodes were all killed, and replaced by this build, while eu was primary for na. It is finalized in
-    /// that state, and then failed back.
-    fn upgraded(flags: &[&str]) -> Self {
-        let (directory, base_port) = (tempfile::tempdir().expect("a directory"), free_ports(300));
-        let program = released::sojourn(released::THIRD, directory.path()).expect("the release");
-        let data = directory.path().join("data");
-        let old = World::start_in(Command::new(program), base_port, &data, flags);
-        assert_eq!(old.answer_at(NA, "SET before-upgrade kept EX 3600"), "+OK");
-        old.done_at(EU + 1, &["region", "failover", "na"]);
-        until("na has a new primary", || region(&old, "na")["phase"] == "returning");
-        old.end();
-        let cluster = Self { world: World::start_with(base_port, &data, flags), _directory: Some(directory) };
-        until("the upgrade is finalized", || cluster.run_at(NA + 1, &["cluster", "upgrade", "finalize"]).code == 0);
-        cluster.fail_back("na");
-        assert_eq!(cluster.answer_at(NA, "GETDEL before-upgrade"), "kept");
-        cluster
-    }
-
-    /// Has a region take its sessions back as soon as it can.
-    fn fail_back(&self, name: &str) {
-        until("the region is its own primary again", || {
-            let is_serving = region(self, name)["phase"] == "serving";
-            if !is_serving {
-                self.run_at(EU + 1, &["region", "failback", name]);
-            }
-            is_serving
-        });
-    }
-
-    /// Sends one command for each of `count` sessions in one pipeline, with `{}` replaced by the session's number. Returns
-    /// how many were answered with `answer`, which has one line.
-    fn each(&self, port: u16, count: usize, command: &str, answer: &str) -> usize {
-        let requests: String = (0..count).map(|number| command.replace("{}", &number.to_string()) + "\r\n").collect();
-        self.send(port, &requests).take(count).filter(|line| line == answer).count()
-    }
-
-    /// The same, until all are answered so.
-    fn all(&self, port: u16, count: usize, command: &str, answer: &str) {
-        until_found(command, || self.each(port, count, command, answer), |answered| *answered == count);
-    }
-
-    fn wait_for_count(&self, port: u16, count: usize) {
-        until_found(
-            "the sessions are replicated",
-            || self.redis_at(port, "DBSIZE"),
-            |size| *size == format!(":{count}"),
-        );
-    }
+/// Has a region take its sessions back as soon as it can.
+fn fail_back(cluster: &Cluster, name: &str) {
+    until("the region is its own primary again", || {
+        let is_serving = region(cluster, name)["phase"] == "serving";
+        if !is_serving {
+            cluster.run_at(EU + 1, &["region", "failback", name]);
+        }
+        is_serving
+    });
 }
 
 /// What eu says of a region.
-fn region(world: &World, name: &str) -> Value {
+fn region(world: &Cluster, name: &str) -> Value {
     entry(&world.shown_at(EU + 1, &["region", "status"])["regions"], "region", name).clone()
 }
 
-/// Declares the two tests of a scenario, which gets a cluster that was started with these flags.
+/// Declares the two tests of a scenario, which gets a cluster that was started from this spec.
 macro_rules! in_new_and_upgraded_clusters {
-    ($scenario:ident, $flags:expr) => {
+    ($scenario:ident, $spec:expr) => {
         mod $scenario {
             use super::*;
 
             #[test]
             fn in_a_new_cluster() {
-                $scenario(&Cluster::new(&$flags));
+                $scenario(&$spec.dev());
             }
 
             #[test]
             #[ignore = "starts each cluster twice: run by .ci/full"]
             fn after_an_upgrade() {
                 if released::are_available() {
-                    $scenario(&Cluster::upgraded(&$flags));
+                    $scenario(&upgraded($spec));
                 }
             }
         }
     };
 }
 
-in_new_and_upgraded_clusters!(replication_in_an_area_goes_on_after_a_missed_failover, ["--nodes", "1"]);
+in_new_and_upgraded_clusters!(replication_in_an_area_goes_on_after_a_missed_failover, small());
 
 fn replication_in_an_area_goes_on_after_a_missed_failover(cluster: &Cluster) {
     cluster.done(&["region", "policy", "--lease", "2s"]);
@@ -135,7 +95,7 @@ fn replication_in_an_area_goes_on_after_a_missed_failover(cluster: &Cluster) {
         apac["phase"] == "serving" && apac["epoch"] != before
     });
     cluster.dev(&["start", "na"]).done();
-    cluster.fail_back("na");
+    fail_back(cluster, "na");
 
     cluster.all(EU, 100, "SET new:{} value EX 3600", "+OK");
     let held = || cluster.shown_at(NA + 1, &["session", "count", "--pattern", "new:*"])["sessions"].clone();
@@ -144,7 +104,7 @@ fn replication_in_an_area_goes_on_after_a_missed_failover(cluster: &Cluster) {
     cluster.all(NA, 100, "EXPIRE new:{} 7200", ":1");
 }
 
-in_new_and_upgraded_clusters!(a_write_before_a_move_on_both_sides_of_a_partition_is_logged, ["--nodes", "1"]);
+in_new_and_upgraded_clusters!(a_write_before_a_move_on_both_sides_of_a_partition_is_logged, small());
 
 fn a_write_before_a_move_on_both_sides_of_a_partition_is_logged(cluster: &Cluster) {
     const COUNT: usize = 4;
@@ -174,10 +134,7 @@ fn a_write_before_a_move_on_both_sides_of_a_partition_is_logged(cluster: &Cluste
     until("all regions agree", || [NA, EU, APAC].iter().all(|port| cluster.answer_at(*port, "GET s:0") == "last"));
 }
 
-in_new_and_upgraded_clusters!(
-    active_users_stay_logged_in_after_a_forced_failover,
-    ["--regions", "na,eu", "--nodes", "1"]
-);
+in_new_and_upgraded_clusters!(active_users_stay_logged_in_after_a_forced_failover, crate::spec("na,eu", 1));
 
 fn active_users_stay_logged_in_after_a_forced_failover(cluster: &Cluster) {
     const COUNT: usize = 20;
@@ -204,7 +161,7 @@ fn active_users_stay_logged_in_after_a_forced_failover(cluster: &Cluster) {
         touch();
         region(cluster, "na")["diverged"] == false
     });
-    cluster.fail_back("na");
+    fail_back(cluster, "na");
     for port in [NA, EU] {
         for (kind, exists) in [("saved", ":1"), ("touched", ":1"), ("idle", ":0"), ("destroyed", ":0")] {
             cluster.all(port, COUNT, &format!("EXISTS {kind}:{{}}"), exists);
@@ -213,7 +170,7 @@ fn active_users_stay_logged_in_after_a_forced_failover(cluster: &Cluster) {
     assert_eq!(cluster.json(&["region", "conflicts"]), Value::Array(Vec::new()));
 }
 
-in_new_and_upgraded_clusters!(the_control_group_survives_what_the_data_survives, ["--nodes", "3"]);
+in_new_and_upgraded_clusters!(the_control_group_survives_what_the_data_survives, crate::spec("na,eu,apac", 3));
 
 fn the_control_group_survives_what_the_data_survives(cluster: &Cluster) {
     const LEASE: Duration = Duration::from_secs(3);
@@ -248,7 +205,7 @@ fn the_control_group_survives_what_the_data_survives(cluster: &Cluster) {
     cluster.all(eu(1), 20, "EXPIRE old:{} 7200", ":1");
 }
 
-in_new_and_upgraded_clusters!(a_clear_during_a_failover_ends_all_sessions, FAR_APART);
+in_new_and_upgraded_clusters!(a_clear_during_a_failover_ends_all_sessions, small().delays(CONTINENTS));
 
 fn a_clear_during_a_failover_ends_all_sessions(cluster: &Cluster) {
     cluster.all(NA, 100, "SET s:{} value EX 3600", "+OK");
@@ -269,7 +226,7 @@ fn a_clear_during_a_failover_ends_all_sessions(cluster: &Cluster) {
 
 #[test]
 fn a_lost_region_brings_back_no_session_from_before_a_clear() {
-    let cluster = Cluster::new(&["--nodes", "1"]);
+    let cluster = small().dev();
     cluster.done(&["region", "policy", "--failover", "operator"]);
     until("na writes without a lease", || region(&cluster, "na")["leased"] != true);
     for link in ["na-eu", "na-apac"] {
@@ -283,7 +240,7 @@ fn a_lost_region_brings_back_no_session_from_before_a_clear() {
 
     cluster.dev(&["wan", "heal"]).done();
     cluster.dev(&["start", "na"]).done();
-    cluster.fail_back("na");
+    fail_back(&cluster, "na");
     assert_eq!(region(&cluster, "na")["orphans"]["fast_forwarded"], 20, "na has sent its sessions");
     for port in [NA, EU, APAC] {
         cluster.wait_for_count(port, 1);
@@ -292,7 +249,7 @@ fn a_lost_region_brings_back_no_session_from_before_a_clear() {
 
 #[test]
 fn a_clear_is_not_confirmed_while_one_lost_region_could_take_over_from_another() {
-    let world = World::start(500, &["--regions", "na,eu,apac,sa,af", "--nodes", "1"]);
+    let world = crate::spec("na,eu,apac,sa,af", 1).dev();
     assert_eq!(world.answer_at(EU, "SET s value EX 3600"), "+OK");
     let voters = || world.shown_at(EU + 1, &["region", "status"])["control"]["voters"].as_array().map(Vec::len);
     until_found("all regions vote", voters, |voters| *voters == Some(5));
@@ -320,7 +277,7 @@ fn a_clear_is_not_confirmed_while_one_lost_region_could_take_over_from_another()
 
 #[test]
 fn a_move_is_refused_while_a_region_that_could_take_over_is_down() {
-    let cluster = Cluster::new(&["--nodes", "1"]);
+    let cluster = small().dev();
     cluster.done(&["region", "policy", "--failover", "operator"]);
     cluster.all(NA, 1, "SET s first EX 3600", "+OK");
     cluster.wait_for_count(APAC, 1);
@@ -339,7 +296,7 @@ fn a_move_is_refused_while_a_region_that_could_take_over_is_down() {
 
 #[test]
 fn a_logout_at_a_lost_acting_primary_wins_although_the_id_was_reused() {
-    let cluster = Cluster::new(&["--nodes", "1"]);
+    let cluster = small().dev();
     let at_na = |name| entry(&cluster.shown_at(NA + 1, &["region", "status"])["regions"], "region", name).clone();
     cluster.set_default(&[("consistency", "bounded")]);
     // So that eu still writes when it is cut off.

@@ -1,7 +1,6 @@
 //! Data that earlier builds stored opens whole in this one. `tests/released` has a three-region cluster for each data format, clusters
 //! of releases whose nodes were killed while they wrote, and backups.
 
-use crate::process::Process;
 use futures::{
     StreamExt,
     future::{join_all, try_join_all},
@@ -12,9 +11,8 @@ use serde_json::{Value, json};
 use sojourn_node::config::{NodeConfig, Texts};
 use sojourn_storage::env::{Clock, Env};
 use sojourn_test_kit::{
-    free_ports,
-    region::{NODES, Node, unsynced},
-    released, said, until_found, until_ok,
+    cluster::in_process::{NODES, Node, unsynced},
+    free_ports, released, said, until_found, until_ok,
 };
 use std::{
     collections::BTreeMap,
@@ -329,14 +327,14 @@ async fn programs_with_the_client_of_the_first_release_go_on_working() {
     if !released::are_available() {
         return;
     }
-    let node = Process::start().await;
+    let node = crate::spec("na", 1).serve();
     let directory = tempfile::tempdir().expect("a directory");
     let program = released::program("client-bc39559", directory.path()).expect("the old client");
     let mut said = String::new();
     // Its calls give up after ten seconds, which a busy machine may need at times. What fails sooner is a fault.
     let has_worked = (0..3).any(|_| {
         let began = Instant::now();
-        let done = std::process::Command::new(&program).arg(node.grpc.to_string()).output().expect("it runs");
+        let done = std::process::Command::new(&program).arg(node.first().grpc.to_string()).output().expect("it runs");
         said = String::from_utf8_lossy(&done.stderr).into_owned();
         assert!(done.status.success() || began.elapsed() >= Duration::from_secs(10), "{said}");
         done.status.success()

@@ -1,9 +1,12 @@
 //! Sessions stay in their area, in a world of real processes with three areas. In the end all bytes on all disks are searched.
 
-use super::dev::{World, entry, eu, na};
 use sha2::{Digest, Sha256};
 use sojourn_client::{Client, NewSession, Owner, Patch};
-use sojourn_test_kit::{said, until, until_found};
+use sojourn_test_kit::{
+    client::cli::entry,
+    cluster::{Cluster, eu, na},
+    said, until, until_found,
+};
 use std::{cell::RefCell, collections::BTreeSet, fs, process::Command};
 
 /// The Redis ports of the regions. One node each is enough here: the simulation erases regions of three.
@@ -18,14 +21,14 @@ const ASIA: &[&str] = &["apac"];
 const ALL: &[&str] = &["apac", "eu", "na", "north"];
 
 struct Story {
-    world: World,
+    world: Cluster,
     /// Texts that were stored, each with the regions that may have it.
     marks: RefCell<Vec<(String, &'static [&'static str])>>,
 }
 
 #[test]
 fn no_byte_of_a_session_is_on_a_disk_outside_its_area() {
-    let world = World::start(400, &["--regions", "na,eu,apac,north", "--nodes", "1"]);
+    let world = crate::spec("na,eu,apac,north", 1).dev();
     let story = Story { world, marks: RefCell::default() };
     story.what_was_everywhere_is_erased();
     story.sessions_come_in_by_every_way();

@@ -7,8 +7,8 @@ use crate::{
 use futures::future::join_all;
 use sojourn_cluster::region::backend::REQUEST_TIMEOUT;
 use sojourn_test_kit::{
+    cluster::in_process::{NODES, Region},
     in_one_of,
-    region::{NODES, Region},
 };
 use std::{
     sync::atomic::{AtomicUsize, Ordering::Relaxed},

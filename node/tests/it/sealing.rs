@@ -3,7 +3,7 @@
 //! Markers are written in every way that clients have, one of them plainly in another namespace. Where that one is found, the
 //! others would be, too. They are random, so compression leaves them as they are, but for that of backups, which are unpacked.
 
-use crate::{process::Process, wire};
+use crate::wire;
 use parking_lot::Mutex;
 use sojourn_client::{Client, NewSession, Patch, SessionId};
 use sojourn_cluster::{
@@ -18,7 +18,7 @@ use sojourn_core::{
     region::{DEFAULT_NAMESPACE, DEFAULT_NAMESPACE_NAME, RegionCommand, RegionOutcome},
 };
 use sojourn_node::config::NodeConfig;
-use sojourn_test_kit::{eventually, region::Region, said};
+use sojourn_test_kit::{cluster::in_process::Region, eventually, said};
 use std::{
     collections::BTreeMap,
     fs,
@@ -106,9 +106,9 @@ async fn sealed_sessions_are_nowhere_to_be_read() {
 
 #[tokio::test]
 async fn nothing_is_sealed_without_keys() {
-    let node = Process::start().await;
-    let arguments = ["namespace", "set", "default", "--seal", "true", "--node", &node.http.to_string()];
-    said(crate::sojourn().args(arguments)).reports(1, &["alone", "sojourn keys new"]);
+    let node = crate::spec("na", 1).serve();
+    let arguments = ["namespace", "set", "default", "--seal", "true", "--node", &node.first().http.to_string()];
+    said(crate::sojourn().args(arguments)).reports(1, &["na-0", "sojourn keys new"]);
 }
 
 /// Writes markers in every way that Redis clients have.

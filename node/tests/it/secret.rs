@@ -1,6 +1,5 @@
 //! A world gets another secret while its nodes run, by a change of the file that configures them. Nobody is logged out.
 
-use crate::{dev::http_get, process::Process};
 use sojourn_client::{Client, NewSession, SessionId};
 use sojourn_test_kit::{PATIENCE, until};
 use std::{fs, time::Duration};
@@ -12,12 +11,12 @@ async fn a_secret_is_replaced_while_sessions_are_used() {
     let say = |text: String| fs::write(&file, text).expect("written");
     let [old, new] = [1, 2].map(|number| format!("{number:0>32}"));
     say(format!("world.secret = \"{old}\"\n"));
-    let node = Process::start_with(&["--config", &file.display().to_string()]).await;
+    let node = crate::spec("na", 1).flags(&["--config", &file.display().to_string()]).serve();
     let accepts = |other: &str| {
-        let status = http_get(node.http.port(), "/v1/status").expect("answered").body;
+        let status = node.get("/v1/status").to_string();
         status.contains(&format!("\"other_secret\":{other}"))
     };
-    let client = Client::connect([node.grpc.to_string()]).await.expect("a client");
+    let client = Client::connect([node.first().grpc.to_string()]).await.expect("a client");
     let first = begin(&client).await;
 
     say(format!("world.secret = \"{new}\"\nworld.secret_before = \"{old}\"\n"));

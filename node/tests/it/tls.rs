@@ -1,6 +1,6 @@
 //! A node with a certificate for clients: they speak TLS on the same ports as others do without.
 
-use crate::{process::Process, wire::ANSWER_TIMEOUT};
+use crate::wire::ANSWER_TIMEOUT;
 use redis::{AsyncCommands, AsyncConnectionConfig, Client as RedisClient, TlsCertificates};
 use sojourn_client::{Client, NewSession};
 use sojourn_consensus::certificates::{ClientTls, ClientTlsOptions, Protocol};
@@ -37,7 +37,7 @@ async fn clients_are_secured_by_the_nodes_certificate_and_may_need_one_themselve
     let flags =
         ["--client-tls-certificate", &certificate, "--client-tls-key", &key, "--client-tls-authority", &authority];
     // Asks without TLS whether it is ready, as clients on the same machine may.
-    let node = Process::start_with(&flags).await;
+    let node = crate::spec("na", 1).flags(&flags).serve();
 
     let connect = async |root: Option<&str>, own: Option<&str>| {
         let client_tls = own.map(|own| redis::ClientTlsConfig {
@@ -45,7 +45,7 @@ async fn clients_are_secured_by_the_nodes_certificate_and_may_need_one_themselve
             client_key: read(&format!("{own}.key")),
         });
         let certificates = TlsCertificates { client_tls, root_cert: root.map(read) };
-        let client = RedisClient::build_with_tls(format!("rediss://{}", node.resp), certificates)?;
+        let client = RedisClient::build_with_tls(format!("rediss://{}", node.first().resp), certificates)?;
         let config = AsyncConnectionConfig::new()
             .set_connection_timeout(Some(ANSWER_TIMEOUT))
             .set_response_timeout(Some(ANSWER_TIMEOUT));
@@ -61,7 +61,7 @@ async fn clients_are_secured_by_the_nodes_certificate_and_may_need_one_themselve
     assert!(connect(None, Some("shop")).await.is_err(), "nobody vouches for the node");
     assert!(connect(Some("authority.pem"), None).await.is_err(), "nobody vouches for the client");
 
-    let client = Client::builder([node.grpc.to_string()]).authority(read("authority.pem"));
+    let client = Client::builder([node.first().grpc.to_string()]).authority(read("authority.pem"));
     let client = client.certificate(read("shop.pem"), read("shop.key")).connect().await.expect("connected");
     let created = client.create(NewSession::new().field("cart", "pears")).await.expect("created");
     let session = client.get(&created.id).await.expect("an answer").expect("it was just created");

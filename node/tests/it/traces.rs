@@ -1,9 +1,8 @@
 //! Why something took long, where a request went, and what became of a session.
 
-use crate::dev::{World, entry};
 use parking_lot::Mutex;
 use serde_json::Value;
-use sojourn_test_kit::{free_ports, until, until_found};
+use sojourn_test_kit::{client::cli::entry, cluster::Cluster, until, until_found};
 use std::{
     io::{BufRead, BufReader, Read, Write},
     net::{TcpListener, TcpStream},
@@ -71,11 +70,8 @@ fn parts_of(message: &Value) -> Vec<Part> {
 
 #[test]
 fn what_takes_long_and_what_ends_is_explained() {
-    let (directory, collector) = (tempfile::tempdir().expect("a directory"), Collector::start());
-    let variables = [("SOJOURN_TRACING_OTLP", &*collector.address), ("SOJOURN_TRACING_SHARE", "100%")];
-    let mut dev = crate::sojourn();
-    dev.envs(variables);
-    let world = World::start_in(dev, free_ports(100), directory.path(), &["--regions", "na"]);
+    let collector = Collector::start();
+    let world = crate::spec("na", 3).set("tracing.otlp", &collector.address).set("tracing.share", "100%").dev();
 
     until("na-1 leads a shard", || world.run(&HAND_OVER).code == 0);
     until("all shards take writes", || write_to_all_shards(&world) == WRITES);
@@ -90,7 +86,7 @@ const HAND_OVER: [&str; 4] = ["cluster", "transfer-leader", "0", "na-1"];
 const WRITES: usize = 64;
 
 /// Asks `na-0` for all of them at once. Returns how many succeed.
-fn write_to_all_shards(world: &World) -> usize {
+fn write_to_all_shards(world: &Cluster) -> usize {
     let commands: String = (0..WRITES).map(|number| format!("SET cart:{number} v EX 3600\r\n")).collect();
     world.send(1, &commands).take(WRITES).filter(|answer| answer == "+OK").count()
 }
@@ -115,7 +111,7 @@ fn a_trace_leads_from_the_gateway_to_the_replicas(collector: &Collector) {
 }
 
 /// Whether one that found its leader frozen says so. On a busy machine another node may lead by then.
-fn a_slow_request_has_waited(world: &World) -> bool {
+fn a_slow_request_has_waited(world: &Cluster) -> bool {
     until("na-1 leads a shard", || world.run(&HAND_OVER).code == 0);
     world.dev(&["stop", "na-1"]).done();
     // They succeed as soon as others lead its shards.
@@ -134,7 +130,7 @@ fn a_slow_request_has_waited(world: &World) -> bool {
     true
 }
 
-fn the_end_of_a_session_is_explained(world: &World) {
+fn the_end_of_a_session_is_explained(world: &Cluster) {
     world.set_default(&[("fields", "json"), ("user_path", "user")]);
     for (id, user, seconds) in [("left", 7, 3_600), ("idle", 7, 1), ("revoked", 8, 3_600), ("lives", 9, 3_600)] {
         let line = format!(r#"SET sess:{id} '{{"user":"{user}"}}' EX {seconds}"#);

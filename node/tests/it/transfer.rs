@@ -1,9 +1,8 @@
 //! Sessions go into files and come back: in their own world, in another region of it, and in another world.
 
-use crate::{dev::World, process::Process};
 use serde_json::Value;
 use sojourn_client::{Client, NewSession};
-use sojourn_test_kit::until;
+use sojourn_test_kit::{cluster::Cluster, until};
 use std::{fs, os::unix::fs::PermissionsExt, path::Path};
 
 /// All kinds of sessions, by the commands that create them. The namespace finds users in values.
@@ -29,7 +28,7 @@ const EU_HTTP: u16 = 102;
 #[tokio::test]
 async fn sessions_go_into_files_and_come_back() {
     let files = tempfile::tempdir().expect("a directory");
-    let world = World::start(300, &["--regions", "na,eu"]);
+    let world = crate::spec("na,eu", 3).dev();
     let file = |name: &str| files.path().join(name).display().to_string();
     let (lines, backup) = (file("sessions.jsonl"), file("world.backup"));
 
@@ -49,11 +48,11 @@ async fn sessions_go_into_files_and_come_back() {
     what_was_ended_stays_so(&world, &lines);
     another_region_gets_the_same(&world, &lines);
     what_people_write_is_read(&world, &file("by-hand.jsonl"));
-    another_world_gets_the_same(&world, &Process::start().await, &backup);
+    another_world_gets_the_same(&world, &crate::spec("na", 1).serve(), &backup);
     an_accidental_flush_is_undone(&world, &backup).await;
 }
 
-async fn an_accidental_flush_is_undone(world: &World, backup: &str) {
+async fn an_accidental_flush_is_undone(world: &Cluster, backup: &str) {
     let restore = |file: &str, more: &[&str]| world.run(&[&["restore", file, "--accept-revived"][..], more].concat());
     let client = Client::connect([world.at(0)]).await.expect("connected");
     let minted = client.create(NewSession::new().field("cart", "3")).await.expect("created").id;
@@ -74,7 +73,7 @@ async fn an_accidental_flush_is_undone(world: &World, backup: &str) {
 #[tokio::test]
 async fn sessions_that_stay_come_back_in_their_area() {
     let files = tempfile::tempdir().expect("a directory");
-    let world = World::start(300, &["--regions", "na,eu", "--nodes", "1"]);
+    let world = crate::spec("na,eu", 1).dev();
     let file = |name: &str| files.path().join(name).display().to_string();
     let (lines, backup, eu) = (file("europe.jsonl"), file("europe.backup"), world.at(EU_HTTP));
     let version = || fs::read(&backup).expect("written")[7];
@@ -125,7 +124,7 @@ async fn sessions_that_stay_come_back_in_their_area() {
 }
 
 fn a_new_world_needs_its_areas_first(backup: &str) {
-    let world = World::start(300, &["--regions", "na,eu", "--nodes", "1"]);
+    let world = crate::spec("na,eu", 1).dev();
     let restore = || world.run(&["restore", backup, "--accept-revived", "--node", &world.at(EU_HTTP)]);
     restore().reports(1, &["nothing was restored", "has no areas", "sojourn region areas set europe="]);
     world.done_at(EU_HTTP, &["region", "areas", "set", "americas=na", "europe=eu"]);
@@ -136,12 +135,12 @@ fn a_new_world_needs_its_areas_first(backup: &str) {
 }
 
 /// What must be equal of a session, wherever it is.
-fn shown(world: &World, node: &str, namespace: &str, id: &str) -> Value {
+fn shown(world: &Cluster, node: &str, namespace: &str, id: &str) -> Value {
     let session = world.json(&["session", "get", id, "--values", "-n", namespace, "--node", node]);
     ["kind", "user", "fields", "ends_at", "ends_at_latest", "idle_timeout_ms"].map(|name| session[name].clone()).into()
 }
 
-fn what_was_ended_stays_so(world: &World, lines: &str) {
+fn what_was_ended_stays_so(world: &Cluster, lines: &str) {
     let again = world.run(&["import", lines]);
     again.reports(1, &["Imported 0 sessions", "7 already existed", "2 lines rejected"]);
     let rejected = fs::read_to_string(format!("{lines}.rejected")).expect("written");
@@ -153,7 +152,7 @@ fn what_was_ended_stays_so(world: &World, lines: &str) {
     }
 }
 
-fn another_region_gets_the_same(world: &World, lines: &str) {
+fn another_region_gets_the_same(world: &Cluster, lines: &str) {
     let [na, eu] = [2, EU_HTTP].map(|port| world.at(port));
     world.done(&["namespace", "create", "copy"]);
     until("the other region knows the namespace", || {
@@ -168,7 +167,7 @@ fn another_region_gets_the_same(world: &World, lines: &str) {
     }
 }
 
-fn what_people_write_is_read(world: &World, path: &str) {
+fn what_people_write_is_read(world: &Cluster, path: &str) {
     let lines = [
         r#"{"id":"hand:1","value":"v","ttl":60}"#,
         r#"{"id":"hand:2","value":"v","ends_at":"2001-01-01"}"#,
@@ -187,8 +186,8 @@ fn what_people_write_is_read(world: &World, path: &str) {
     assert_eq!(world.answer_at(1, "HGET hand:5 a"), "1");
 }
 
-fn another_world_gets_the_same(world: &World, other: &Process, backup: &str) {
-    let node = other.http.to_string();
+fn another_world_gets_the_same(world: &Cluster, other: &Cluster, backup: &str) {
+    let node = other.first().http.to_string();
     let restore = |file: &str, more: &[&str]| world.run(&[&["restore", file, "--node", &node][..], more].concat());
     assert!(world.run(&["backup", "verify", backup]).out.contains("is complete"));
     restore(backup, &[]).reports(1, &["ago in region na", "--accept-revived"]);

@@ -1,20 +1,23 @@
 //! Users on a node that trusts nobody, not even on its own machine: what each role may do over each protocol.
 
 use crate::{
-    process::Process,
     tls::certified,
     wire::{ANSWER_TIMEOUT, Client, NOT_OPENED, WRONG_PASSWORD, shown},
 };
-use sojourn_test_kit::{Said, said};
+use sojourn_test_kit::{
+    Said,
+    cluster::{Cluster, Spec},
+    said,
+};
 use std::{
     net::Ipv4Addr,
     time::{Duration, Instant},
 };
 
 /// Runs `sojourn` as a user with a password, or as nobody. Runs it again if the node's disk stood still for so long that nobody led.
-fn sojourn(node: &Process, user: Option<(&str, &str)>, new_password: &str, arguments: &[&str]) -> Said {
+fn sojourn(node: &Cluster, user: Option<(&str, &str)>, new_password: &str, arguments: &[&str]) -> Said {
     let mut command = crate::sojourn();
-    command.args(arguments).args(["--node", &node.http.to_string()]).env("SOJOURN_NEW_PASSWORD", new_password);
+    command.args(arguments).args(["--node", &node.first().http.to_string()]).env("SOJOURN_NEW_PASSWORD", new_password);
     command.env("SOJOURN_NAMESPACE_PASSWORD", new_password);
     if let Some((user, password)) = user {
         command.args(["--as", user]).env("SOJOURN_PASSWORD", password);
@@ -29,7 +32,7 @@ fn sojourn(node: &Process, user: Option<(&str, &str)>, new_password: &str, argum
 }
 
 /// Creates the first user. The region may still be founding itself, and may have done it although it did not say so in time.
-async fn create_admin(node: &Process, name: &str, password: &str) {
+async fn create_admin(node: &Cluster, name: &str, password: &str) {
     let began = Instant::now();
     loop {
         let created = sojourn(node, None, password, &["user", "create", name, "--role", "admin", "--password"]);
@@ -46,7 +49,7 @@ const ROOT: Option<(&str, &str)> = Some(("root", "r00t"));
 
 #[tokio::test]
 async fn each_user_may_do_what_the_role_and_the_grants_say() {
-    let node = Process::start_with(&["--trust-loopback", "false"]).await;
+    let node = crate::spec("na", 1).flags(&["--trust-loopback", "false"]).serve();
     create_admin(&node, "root", "r00t").await;
     sojourn(&node, None, "", &["user", "list"]).reports(1, &["require authentication"]);
     sojourn(&node, Some(("root", "root")), "", &["user", "list"]).reports(1, &["invalid user name or password"]);
@@ -59,7 +62,7 @@ async fn each_user_may_do_what_the_role_and_the_grants_say() {
 
     // Roles, over HTTP.
     let (ann, ada) = (Some(("ann", "pw")), Some(("ada", "pw")));
-    assert!(sojourn(&node, ann, "", &["cluster", "status"]).done().contains("alone"));
+    assert!(sojourn(&node, ann, "", &["cluster", "status"]).done().contains("na-0"));
     let revoke = ["session", "revoke", "7"];
     sojourn(&node, ann, "", &revoke).reports(1, &["requires the role operator"]);
     assert!(sojourn(&node, ada, "", &revoke).done().contains("logged out"));
@@ -71,13 +74,13 @@ async fn each_user_may_do_what_the_role_and_the_grants_say() {
     sojourn(&node, Some(("shop", "pw")), "", &["cluster", "status"]).reports(1, &["requires the role viewer"]);
 
     // Grants, over the Redis protocol.
-    let mut shop = Client::connect(node.resp).await;
+    let mut shop = Client::connect(node.first().resp).await;
     shop.expect("GET cart", "-NOAUTH Authentication required.").await;
     shop.expect("AUTH shop wrong", WRONG_PASSWORD).await;
     shop.expect("AUTH shop pw", "+OK").await;
     shop.expect("SET cart apples", "+OK").await;
     shop.expect("ACL WHOAMI", r"$4\r\nshop").await;
-    let mut report = Client::connect(node.resp).await;
+    let mut report = Client::connect(node.first().resp).await;
     report.expect("AUTH report pw", "+OK").await;
     report.expect("GET cart", r"$6\r\napples").await;
     report.expect("DEL cart", r"-NOPERM User report has no permissions to run the \'del\' command").await;
@@ -88,7 +91,7 @@ async fn each_user_may_do_what_the_role_and_the_grants_say() {
 
     // The password of a namespace opens that, and makes nobody an operator who comes from this machine.
     sojourn(&node, ROOT, "gate", &["namespace", "set", "default", "--password"]).done();
-    let mut anybody = Client::connect(node.resp).await;
+    let mut anybody = Client::connect(node.first().resp).await;
     anybody.expect("AUTH gate", "+OK").await;
     anybody.expect("GET cart", r"$6\r\napples").await;
     for others in ["CLIENT KILL TYPE normal", "MONITOR", "SLOWLOG GET"] {
@@ -97,7 +100,7 @@ async fn each_user_may_do_what_the_role_and_the_grants_say() {
 
     // As many connections as permitted.
     sojourn(&node, ROOT, "", &["user", "set", "report", "--connections", "1"]).done();
-    let mut second = Client::connect(node.resp).await;
+    let mut second = Client::connect(node.first().resp).await;
     second.expect_start("AUTH report pw", "-ERR user report has reached the limit of 1 connections").await;
     report.expect("AUTH report pw", "+OK").await;
     sojourn(&node, ROOT, "", &["user", "set", "report", "--connections", "0"]).done();
@@ -113,14 +116,14 @@ async fn each_user_may_do_what_the_role_and_the_grants_say() {
     // A password is replaced without an outage, and a token needs none.
     sojourn(&node, ROOT, "pw2", &["user", "set", "shop", "--password"]).done();
     for password in ["pw", "pw2"] {
-        Client::connect(node.resp).await.expect(&format!("AUTH shop {password}"), "+OK").await;
+        Client::connect(node.first().resp).await.expect(&format!("AUTH shop {password}"), "+OK").await;
     }
     sojourn(&node, ROOT, "", &["user", "set", "shop", "--only-new-password"]).done();
-    let mut late = Client::connect(node.resp).await;
+    let mut late = Client::connect(node.first().resp).await;
     late.expect("AUTH shop pw", WRONG_PASSWORD).await;
     let token = sojourn(&node, ROOT, "", &["user", "token", "shop", "deploys", "--for", "1h"]).done();
     late.expect(&format!("AUTH shop {}", token.trim()), "+OK").await;
-    let nodes = || sojourn_client::Client::builder([node.grpc.to_string()]);
+    let nodes = || sojourn_client::Client::builder([node.first().grpc.to_string()]);
     let by_token = nodes().token(token.trim()).expect("a token").connect().await.expect("logged in");
     let created = by_token.create(sojourn_client::NewSession::new()).await.expect("shop may write");
     let reader = nodes().user("report").and_then(|builder| builder.password("pw")).expect("valid");
@@ -130,7 +133,7 @@ async fn each_user_may_do_what_the_role_and_the_grants_say() {
     assert!(refused_write.contains("has read-only access"), "{refused_write}");
     assert!(nodes().token("sojourn_shop_00").expect("a text").connect().await.is_err());
     sojourn(&node, ROOT, "", &["user", "token", "shop", "deploys", "--drop"]).done();
-    let mut later = Client::connect(node.resp).await;
+    let mut later = Client::connect(node.first().resp).await;
     later.expect_start(&format!("AUTH shop {}", token.trim()), "-WRONGPASS").await;
 
     // Whoever is removed is out at once, also somebody who only listens.
@@ -156,19 +159,19 @@ async fn the_first_admin_is_created_wherever_the_node_listens() {
     let directory = certified(&outside.to_string());
     let [certificate, key] = ["node.pem", "node.key"].map(|name| directory.path().join(name).display().to_string());
     let flags = ["--client-tls-certificate", &certificate, "--client-tls-key", &key];
-    let node = Process::start_at(outside, &flags).await;
+    let node = Spec { http_host: outside, ..crate::spec("na", 1) }.flags(&flags).serve();
     create_admin(&node, "root", "r00t").await;
     assert!(sojourn(&node, None, "", &["user", "list"]).done().contains("root"));
 }
 
 #[tokio::test]
 async fn a_thousand_wrong_logins_let_nobody_in() {
-    let node = Process::start_with(&["--trust-loopback", "false"]).await;
+    let node = crate::spec("na", 1).flags(&["--trust-loopback", "false"]).serve();
     create_admin(&node, "ada", "right").await;
     // Whoever was let in before is let in during a flood, too.
     let ada = Some(("ada", "right"));
     sojourn(&node, ada, "", &["user", "list"]).done();
-    let resp = node.resp;
+    let resp = node.first().resp;
     let guesses = (0..20).map(|client| async move {
         let mut guesser = Client::connect(resp).await;
         for guess in 0..50 {

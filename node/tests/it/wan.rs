@@ -1,8 +1,7 @@
 //! A world whose regions are far apart: what goes between them takes its time, stands still while it is cut, and goes on.
 
-use super::dev::World;
 use serde_json::Value;
-use sojourn_test_kit::{said, until, until_seen};
+use sojourn_test_kit::{cluster::Cluster, said, until, until_seen};
 use std::time::{Duration, Instant};
 
 /// Redis ports of the regions' only nodes, from the first port on.
@@ -13,8 +12,7 @@ const DELAY: Duration = Duration::from_millis(60);
 
 #[test]
 fn a_delayed_world_replicates_and_a_cut_one_says_what_it_cannot_know() {
-    let arguments = ["--regions", "na,eu", "--nodes", "1", "--wan-delay", "na-eu=60ms"];
-    let world = World::start(300, &arguments);
+    let world = crate::spec("na,eu", 1).delays(&[("na", "eu", 60)]).dev();
     world.set_default(&[("consistency", "bounded")]);
 
     what_is_new_is_asked_for_and_then_copied(&world);
@@ -25,13 +23,13 @@ fn a_delayed_world_replicates_and_a_cut_one_says_what_it_cannot_know() {
     regions_that_there_are_not_are_refused(&world);
 }
 
-fn link(world: &World, from: &str) -> Value {
+fn link(world: &Cluster, from: &str) -> Value {
     let links: Vec<Value> = serde_json::from_str(&world.dev(&["wan", "show", "-o", "json"]).done()).expect("JSON");
     links.into_iter().find(|link| link["from"] == from).expect("a way")
 }
 
 /// What a command is answered once it is not refused for now, and how long that answer takes.
-fn timed(world: &World, port: u16, line: &str) -> (String, Duration) {
+fn timed(world: &Cluster, port: u16, line: &str) -> (String, Duration) {
     until_seen(line, || {
         let (began, answer) = (Instant::now(), world.redis_at(port, line));
         if answer.starts_with("-CLUSTERDOWN") { Err(answer) } else { Ok((answer, began.elapsed())) }
@@ -39,12 +37,12 @@ fn timed(world: &World, port: u16, line: &str) -> (String, Duration) {
 }
 
 /// Whether eu gives this answer sooner than one could come from na at first.
-fn is_answered_nearby(world: &World, line: &str, right: &str) -> bool {
+fn is_answered_nearby(world: &Cluster, line: &str, right: &str) -> bool {
     let (answer, took) = timed(world, EU, line);
     answer == right && took < 2 * DELAY
 }
 
-fn what_is_new_is_asked_for_and_then_copied(world: &World) {
+fn what_is_new_is_asked_for_and_then_copied(world: &Cluster) {
     until("the regions have met", || world.redis_at(EU, "GET nothing") == "$-1");
     assert_eq!(world.answer_at(NA, "SET sess:1 first EX 3600"), "+OK");
     let (answer, took) = timed(world, EU, "HGET nobody:knows field");
@@ -66,7 +64,7 @@ fn what_is_new_is_asked_for_and_then_copied(world: &World) {
 }
 
 /// A figure of eu's node about na; the largest of all shards.
-fn figure(world: &World, name: &str) -> f64 {
+fn figure(world: &Cluster, name: &str) -> f64 {
     let figures = world.metrics(EU + 1);
     let begins = format!("sojourn_{name}{{region=\"na\"");
     let lines = figures.lines().filter(|line| line.starts_with(&begins));
@@ -74,7 +72,7 @@ fn figure(world: &World, name: &str) -> f64 {
     values.reduce(f64::max).unwrap_or_else(|| panic!("no {name} in {figures}"))
 }
 
-fn figures_tell_how_far_copies_are_behind(world: &World, fresh: bool) {
+fn figures_tell_how_far_copies_are_behind(world: &Cluster, fresh: bool) {
     until("the age of copies shows", || (figure(world, "stream_lag_seconds") < 1.0) == fresh);
     let age = figure(world, "stream_lag_seconds");
     assert!(age >= DELAY.as_secs_f64(), "no copy is younger than the way: {age}");
@@ -82,7 +80,7 @@ fn figures_tell_how_far_copies_are_behind(world: &World, fresh: bool) {
     assert!(figure(world, "abroad_received_bytes_total") > 100.0 && figure(world, "abroad_sent_bytes_total") > 100.0);
 }
 
-fn what_is_cut_is_unavailable_until_it_is_healed(world: &World) {
+fn what_is_cut_is_unavailable_until_it_is_healed(world: &Cluster) {
     world.dev(&["wan", "cut", "na-eu"]).prints(0, &["na-eu is partitioned"]);
     let carried = link(world, "na")["bytes_total"].clone();
     until("the copy is too old", || world.redis_at(EU, "GET sess:1").starts_with("-CLUSTERDOWN region na is needed"));
@@ -93,7 +91,7 @@ fn what_is_cut_is_unavailable_until_it_is_healed(world: &World) {
     until("the copy has followed", || is_answered_nearby(world, "GET sess:1", "third"));
 }
 
-fn cut_one_way_no_copy_answers_either(world: &World) {
+fn cut_one_way_no_copy_answers_either(world: &Cluster) {
     world.dev(&["wan", "cut", "eu-na", "--one-way"]).done();
     assert_eq!((&link(world, "eu")["cut"], &link(world, "na")["cut"]), (&true.into(), &false.into()));
     // What na sends still arrives, but nobody can say how far it was asked.
@@ -102,7 +100,7 @@ fn cut_one_way_no_copy_answers_either(world: &World) {
     until("the copy answers again", || world.redis_at(EU, "GET sess:1") == "third");
 }
 
-fn broken_connections_are_opened_again(world: &World) {
+fn broken_connections_are_opened_again(world: &Cluster) {
     world.dev(&["wan", "drop", "na-eu"]).done();
     assert_eq!(world.answer_at(NA, "SET sess:1 fourth EX 3600"), "+OK");
     until("the stream goes on", || world.redis_at(EU, "GET sess:1") == "fourth");
@@ -110,7 +108,7 @@ fn broken_connections_are_opened_again(world: &World) {
     until("a shorter way", || is_answered_nearby(world, "SET sess:1 fifth EX 3600", "+OK"));
 }
 
-fn regions_that_there_are_not_are_refused(world: &World) {
+fn regions_that_there_are_not_are_refused(world: &Cluster) {
     world.dev(&["wan", "cut", "na-apac"]).reports(1, &["no region apac in this cluster: it has na, eu"]);
     assert_eq!(world.dev(&["wan", "set", "na-eu"]).code, 2, "nothing to set");
     assert_eq!(world.dev(&["wan", "cut", "naeu"]).code, 2);

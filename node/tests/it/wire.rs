@@ -2,7 +2,7 @@
 
 use sojourn_cluster::region::backend::REQUEST_TIMEOUT;
 use sojourn_core::policy::Policy;
-use sojourn_test_kit::region::{NODES, Region};
+use sojourn_test_kit::cluster::in_process::{NODES, Region};
 use std::{
     net::SocketAddr,
     time::{Duration, Instant},

@@ -1,11 +1,13 @@
 //! Two regions of real processes: sessions are read and written in both, and ended in both.
 
-use super::dev::{World, eu, na};
-use sojourn_test_kit::until;
+use sojourn_test_kit::{
+    cluster::{Cluster, eu, na},
+    until,
+};
 
 #[test]
 fn a_session_is_the_same_in_both_regions() {
-    let world = World::start(300, &["--regions", "na,eu"]);
+    let world = crate::spec("na,eu", 3).dev();
 
     what_one_region_writes_the_other_reads(&world);
     what_is_destroyed_in_one_region_is_gone_in_both(&world);
@@ -16,11 +18,11 @@ fn a_session_is_the_same_in_both_regions() {
 }
 
 /// Whether this node of each region counts so many sessions.
-fn both_hold(world: &World, node: u16, count: &str) -> bool {
+fn both_hold(world: &Cluster, node: u16, count: &str) -> bool {
     [eu(node), na(node)].into_iter().all(|port| world.redis_at(port, "DBSIZE") == count)
 }
 
-fn what_one_region_writes_the_other_reads(world: &World) {
+fn what_one_region_writes_the_other_reads(world: &Cluster) {
     // On a busy machine, `sojourn dev` shows regions that have not met yet.
     until("the regions have met", || {
         world.redis_at(na(0), "SET sess:0 at-first EX 3600") == "+OK"
@@ -49,7 +51,7 @@ fn what_one_region_writes_the_other_reads(world: &World) {
     until("both regions hold all", || both_hold(world, 1, ":51"));
 }
 
-fn what_is_destroyed_in_one_region_is_gone_in_both(world: &World) {
+fn what_is_destroyed_in_one_region_is_gone_in_both(world: &Cluster) {
     for (number, by) in [(0, eu(0)), (1, na(1)), (2, eu(2))] {
         let id = format!("sess:{number}");
         world.change_at(by, &format!("DEL {id}"), ":1", ":0");
@@ -63,7 +65,7 @@ fn what_is_destroyed_in_one_region_is_gone_in_both(world: &World) {
     until("both regions have let them go", || both_hold(world, 1, ":48"));
 }
 
-fn a_session_moves_by_command(world: &World) {
+fn a_session_moves_by_command(world: &Cluster) {
     let moved = |id: &str, to: &str| world.run(&["session", "move", id, "--to", to]);
     for node in 0..3 {
         // Written a moment ago through any node of either region, and by nobody since.
@@ -90,7 +92,7 @@ fn a_session_moves_by_command(world: &World) {
     });
 }
 
-fn a_killed_leader_at_home_is_waited_for(world: &World) {
+fn a_killed_leader_at_home_is_waited_for(world: &Cluster) {
     let (mut acknowledged, mut failed) = (0, 0);
     assert_eq!(world.answer_at(na(0), "SET count 0"), "+OK");
     for step in 0..60 {
@@ -111,7 +113,7 @@ fn a_killed_leader_at_home_is_waited_for(world: &World) {
     world.dev(&["start", "na-1"]).done();
 }
 
-fn a_lost_region_takes_its_own_sessions_with_it_and_no_others(world: &World) {
+fn a_lost_region_takes_its_own_sessions_with_it_and_no_others(world: &Cluster) {
     assert_eq!(world.answer_at(eu(0), "SET sess:eu mine EX 3600"), "+OK");
     world.dev_all("kill", "na");
     assert_eq!(world.answer_at(eu(1), "GET sess:eu"), "mine");
@@ -133,7 +135,7 @@ fn a_lost_region_takes_its_own_sessions_with_it_and_no_others(world: &World) {
     until("na has heard", || world.redis_at(na(0), "GET sess:7") == "still");
 }
 
-fn a_namespace_is_cleared_in_both_regions(world: &World) {
+fn a_namespace_is_cleared_in_both_regions(world: &Cluster) {
     // A region that has just come back writes nothing before the world has said that it still may.
     until("na may write again", || world.redis_at(eu(1), "FLUSHDB") == "+OK");
     until("both regions are empty", || both_hold(world, 0, ":0"));

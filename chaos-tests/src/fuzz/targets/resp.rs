@@ -1,7 +1,7 @@
 //! What Redis clients send: requests and payloads of `RESTORE`. Patterns, too, which come in requests and queries.
 
 use super::Target;
-use crate::{fuzz::mutation::Corpus, resp::encode};
+use crate::fuzz::mutation::Corpus;
 use sojourn_core::{
     Fields, Kind, glob,
     ids::ID_BYTES_MAX,
@@ -11,6 +11,7 @@ use sojourn_resp::{
     codec::{INLINE_BYTES_MAX, Parsed, Parser},
     rdb::{dump, restore},
 };
+use sojourn_test_kit::client::resp::encode;
 
 pub const TARGETS: &[Target] = &[
     Target::new("resp", "requests of Redis clients", requests, parse),

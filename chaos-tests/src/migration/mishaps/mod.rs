@@ -5,11 +5,13 @@ mod postgres;
 mod redis;
 
 use super::{OldStore, SESSION, StoreKind, missing, operator::Operator};
-use crate::{
-    process::{PATIENCE, Region, RegionOptions, sojourn_binary, wait_until},
-    resp::{Client, Reply, said},
-};
 use anyhow::{Context, bail, ensure};
+use sojourn_test_kit::{
+    PATIENCE,
+    client::resp::{Client, Reply, said},
+    cluster::{Region, Spec, sojourn_binary},
+    wait_until,
+};
 use std::{process::Command, time::Instant};
 
 /// How many sessions a store has in which a few are hard to find.
@@ -38,7 +40,7 @@ const MISHAPS: [(&str, StoreKind, Mishap); 11] = [
 pub fn play(named: &str, crowd: usize, tell: &mut dyn FnMut(&str)) -> anyhow::Result<()> {
     let chosen: Vec<_> = MISHAPS.into_iter().filter(|(name, ..)| name.contains(named)).collect();
     ensure!(!chosen.is_empty(), "there are these mishaps: {:?}", MISHAPS.map(|(name, ..)| name));
-    let region = Region::start(&RegionOptions::default())?;
+    let region = Region::start(&Spec::default())?;
     for (name, kind, mishap) in chosen {
         let (began, store, app) = (Instant::now(), OldStore::start(kind)?, region.nodes()[0].connect()?);
         let mut stage = Stage { region: &region, store, app, crowd, tell };

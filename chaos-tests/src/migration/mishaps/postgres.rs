@@ -1,11 +1,9 @@
 //! Mishaps with a PostgreSQL.
 
 use super::Stage;
-use crate::{
-    resp::Reply,
-    visitors::{LogoutWay, Visitors},
-};
+use crate::visitors::{LogoutWay, Visitors};
 use anyhow::ensure;
+use sojourn_test_kit::client::resp::Reply;
 
 pub fn forgets_and_refuses(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     stage.store.sql("ALTER TABLE session ALTER sess TYPE jsonb")?;

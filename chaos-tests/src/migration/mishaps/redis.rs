@@ -1,8 +1,9 @@
 //! Mishaps with a Redis.
 
 use super::{SESSION, Stage};
-use crate::{migration::LIFETIME, resp::Reply};
+use crate::migration::LIFETIME;
 use anyhow::{Context, ensure};
+use sojourn_test_kit::client::resp::Reply;
 use std::time::Instant;
 
 pub fn wrong_starts(stage: &mut Stage<'_>) -> anyhow::Result<()> {

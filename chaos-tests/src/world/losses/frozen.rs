@@ -11,13 +11,15 @@ use super::{
 };
 use crate::{
     load::runtime,
-    process::World,
-    resp::{REFUSED_MAX, Reply, said, text},
     world::{Plan, Row, asker::Asker, loads::until_known},
 };
 use anyhow::{Context, anyhow, bail};
 use futures::future::try_join_all;
 use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IteratorRandom};
+use sojourn_test_kit::{
+    client::resp::{REFUSED_MAX, Reply, said, text},
+    cluster::Cluster,
+};
 use std::{
     cell::RefCell,
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -83,7 +85,7 @@ pub(in crate::world) fn frozen(plan: &Plan) -> anyhow::Result<Vec<Row>> {
 }
 
 /// Holds all nodes of a region until others act for it, lets them go on, and gives it its sessions back.
-fn freeze(plan: &Plan, world: &World, round: usize) -> anyhow::Result<()> {
+fn freeze(plan: &Plan, world: &Cluster, round: usize) -> anyhow::Result<()> {
     let regions = world.regions();
     let held = &regions[round % regions.len()];
     let operator = Operator::at(&regions[(round + 1) % regions.len()], held);
@@ -99,7 +101,7 @@ fn freeze(plan: &Plan, world: &World, round: usize) -> anyhow::Result<()> {
     operator.fail_back()
 }
 
-fn visit_all(world: &World, stop: &AtomicBool) -> anyhow::Result<Visits> {
+fn visit_all(world: &Cluster, stop: &AtomicBool) -> anyhow::Result<Visits> {
     let runtime = runtime()?;
     let regions = world.resp_addresses();
     let visits = RefCell::default();
@@ -195,7 +197,7 @@ impl Person<'_> {
 }
 
 /// Sessions that any region has although all were destroyed, once all have heard of everything.
-fn left(world: &World) -> anyhow::Result<BTreeSet<String>> {
+fn left(world: &Cluster) -> anyhow::Result<BTreeSet<String>> {
     let mut left = BTreeSet::new();
     for region in world.regions() {
         // If they do not go, they are told.

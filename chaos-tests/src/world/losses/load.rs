@@ -1,9 +1,10 @@
 //! Writes that go on while a region is lost: each session has one client, which writes one number after the other.
 
 use super::told::{Told, Write, now_ms};
-use crate::{load::runtime, process::wait_until, resp::Reply, world::asker::Asker};
+use crate::{load::runtime, world::asker::Asker};
 use anyhow::{anyhow, bail};
 use futures::future::{BoxFuture, join_all};
+use sojourn_test_kit::{client::resp::Reply, wait_until};
 use std::{
     net::SocketAddr,
     sync::{

@@ -15,10 +15,10 @@ mod script;
 mod told;
 
 use super::{Plan, Row};
-use crate::process::RegionOptions;
 use anyhow::Context;
 pub(super) use frozen::frozen;
 use script::Loss;
+use sojourn_test_kit::cluster::Spec;
 
 /// What is wanted of the writes that are lost with a region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,7 +90,7 @@ fn times(losses: &[Loss]) -> anyhow::Result<String> {
 /// Loses each region in turn, as often as the plan says.
 fn lose_all(plan: &Plan, kind: Kind) -> anyhow::Result<Vec<Loss>> {
     // All shards have sessions, so that each has a cut of its own.
-    let shards = RegionOptions::default().shards.to_string();
+    let shards = Spec::default().shards.to_string();
     let mut world = plan.start(vec![("region.spread", shards)])?;
     operator::prepare(&world, kind)?;
     let mut losses = Vec::new();

@@ -1,13 +1,14 @@
 //! What an operator does about a lost region, and what one is shown.
 
 use super::Kind;
-use crate::{
-    admin::{self, AGREED_MAX, DEFAULT_NAMESPACE},
-    process::{Region, World, until_done},
-};
 use anyhow::ensure;
 use serde::Serialize;
 use sojourn_admin::api::{Conflict, Conflicts, FailBack, FailOver, ListConflicts, RegionStatus};
+use sojourn_test_kit::{
+    client::admin::{self, AGREED_MAX, DEFAULT_NAMESPACE},
+    cluster::{Cluster, Region},
+    until_done,
+};
 use std::{net::SocketAddr, time::Duration};
 
 /// How long it may take until others act for a region, or until it is back.
@@ -88,7 +89,7 @@ impl Operator {
 }
 
 /// Has all regions read at home, so that an answer is never an old copy's, and write as `kind` says.
-pub(super) fn prepare(world: &World, kind: Kind) -> anyhow::Result<()> {
+pub(super) fn prepare(world: &Cluster, kind: Kind) -> anyhow::Result<()> {
     let ack = if kind == Kind::Geo { "geo" } else { "local" };
     let settings = [("ack", ack), ("reads", "home")];
     let json = admin::change(&settings);

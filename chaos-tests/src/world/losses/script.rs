@@ -9,12 +9,15 @@ use super::{
 };
 use crate::{
     load::runtime,
-    process::{Region, RegionOptions, World, wait_until},
     world::{Plan, asker::get_all},
 };
 use anyhow::Context;
 use sojourn_admin::api::{Conflict, Orphans};
 use sojourn_core::SlotTable;
+use sojourn_test_kit::{
+    cluster::{Cluster, Region, Spec},
+    wait_until,
+};
 use std::{
     collections::BTreeMap,
     thread::sleep,
@@ -51,7 +54,7 @@ pub(super) struct Loss {
     pub wrong_counts: Option<String>,
 }
 
-pub(super) fn lose(plan: &Plan, world: &mut World, kind: Kind, round: usize) -> anyhow::Result<Loss> {
+pub(super) fn lose(plan: &Plan, world: &mut Cluster, kind: Kind, round: usize) -> anyhow::Result<Loss> {
     let lost = round % world.regions().len();
     let others: Vec<usize> = (0..world.regions().len()).filter(|other| *other != lost).collect();
     // Whoever hears last decides: one that stays.
@@ -82,7 +85,7 @@ pub(super) fn lose(plan: &Plan, world: &mut World, kind: Kind, round: usize) -> 
     let acting_s = killed.elapsed().as_secs_f64();
     load.wait_written()?;
     let told = load.end()?;
-    let reported = Reported::of(&open, lost, SlotTable::even(RegionOptions::default().shards), killed_ms);
+    let reported = Reported::of(&open, lost, SlotTable::even(Spec::default().shards), killed_ms);
     let mut missing = Missing::default();
     for found in look(world, &told, |region| region != lost)? {
         let here = judge::missing(&told, &found, &reported);
@@ -134,7 +137,7 @@ fn conflicts(operator: &Operator, round: usize, counted: u64) -> Vec<Conflict> {
 }
 
 /// What each of some regions finds of all sessions: the number that was written last; 0 for none.
-fn look(world: &World, told: &[Told], asked: impl Fn(usize) -> bool) -> anyhow::Result<Vec<Vec<u64>>> {
+fn look(world: &Cluster, told: &[Told], asked: impl Fn(usize) -> bool) -> anyhow::Result<Vec<Vec<u64>>> {
     let runtime = runtime()?;
     let ids: Vec<String> = told.iter().map(|told| told.id.clone()).collect();
     let numbers = |region: &Region| -> anyhow::Result<Vec<u64>> {

@@ -1,9 +1,11 @@
 //! Flipped bits, truncated files and missing files in the data directory of one node.
 
-use super::{follow_all, metric, start, terminate, users::User};
-use crate::dev::{World, eu, na};
+use super::{follow_all, metric, terminate, users::User};
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
-use sojourn_test_kit::{said, until, until_found};
+use sojourn_test_kit::{
+    cluster::{CONTINENTS, Cluster, eu, na},
+    said, until, until_found,
+};
 use std::{
     collections::BTreeMap,
     env,
@@ -19,7 +21,7 @@ use std::{
 };
 
 /// So that most reads go to the disk.
-const SMALL_CACHE: (&str, &str) = ("SOJOURN_LIMITS_MEMORY_BYTES_MAX", "16KiB");
+const SMALL_CACHE: &str = "16KiB";
 
 fn files(directory: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
@@ -27,7 +29,7 @@ fn files(directory: &Path) -> Vec<PathBuf> {
 }
 
 /// Stops `na-0`, and flips a bit in its engine's copy of a session.
-fn corrupt_a_session(world: &World) -> String {
+fn corrupt_a_session(world: &Cluster) -> String {
     let value = format!("MARK{}", String::from_iter((0..60).map(|_| format!("{:x}", rand::random::<u128>()))));
     assert_eq!(world.answer_at(na(0), &format!("SET sess:marked {value}")), "+OK");
     until("all replicas have it", || (0..3).all(|node| metric(world, node, "raft_unapplied_entries") == Some(0.0)));
@@ -41,12 +43,12 @@ fn corrupt_a_session(world: &World) -> String {
     value
 }
 
-fn has_finding(world: &World, kind: &str) -> bool {
+fn has_finding(world: &Cluster, kind: &str) -> bool {
     world.findings(&["--lasting=0ms"]).1.iter().any(|finding| finding["kind"] == kind && finding["about"] == "na-0")
 }
 
 /// Waits until a node has verified its files, and makes it answer for the sessions.
-fn let_serve(world: &World, node: u16) {
+fn let_serve(world: &Cluster, node: u16) {
     until("the node is sound", || {
         let is_scrubbed = metric(world, node, "last_scrub_timestamp_seconds") > Some(0.0);
         let other = 10 * ((node + 1) % 3) + 2;
@@ -61,8 +63,7 @@ fn let_serve(world: &World, node: u16) {
 
 #[test]
 fn a_corrupt_node_steps_down_and_is_rebuilt_once_the_others_have_a_quorum() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let world = start(directory.path(), "na", &[]);
+    let world = crate::spec("na", 3).dev();
     let value = corrupt_a_session(&world);
     world.dev(&["kill", "na-2"]).done();
     world.dev(&["start", "na-0"]).done();
@@ -90,7 +91,7 @@ fn a_corrupt_node_steps_down_and_is_rebuilt_once_the_others_have_a_quorum() {
 
 #[test]
 fn a_node_without_peers_keeps_its_files_and_says_what_to_do() {
-    let world = World::start(100, &["--regions", "na", "--nodes", "1"]);
+    let world = crate::spec("na", 1).dev();
     assert_eq!(world.answer_at(na(0), "SET sess:1 kept"), "+OK");
     terminate(&world, 0);
     let (log, aside) = (world.data_dir.join("na-0/log"), world.data_dir.join("aside"));
@@ -107,8 +108,7 @@ fn a_node_without_peers_keeps_its_files_and_says_what_to_do() {
 #[test]
 #[ignore = "nine nodes: run by .ci/full"]
 fn a_node_that_loses_its_log_is_rebuilt_among_three_regions() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let world = start(directory.path(), "na,eu,apac", &[]);
+    let world = crate::spec("na,eu,apac", 3).delays(CONTINENTS).dev();
     world.done(&["cluster", "upgrade", "status"]);
     assert_eq!(world.answer_at(eu(0), "SET sess:eu 1"), "+OK");
     assert_eq!(world.answer_at(na(0), "SET sess:na 2"), "+OK");
@@ -155,8 +155,7 @@ fn damage(data_dir: &Path, rng: &mut StdRng) -> Option<String> {
 }
 
 fn corrupt_under_load(rounds: u64, seed: u64) {
-    let directory = tempfile::tempdir().expect("a directory");
-    let world = start(directory.path(), "na", &[SMALL_CACHE]);
+    let world = crate::spec("na", 3).set("limits.memory_bytes_max", SMALL_CACHE).dev();
     let users = [1, 2].map(|name| Mutex::new(User::new(name, Vec::from_iter((0..3).map(|node| world.at(na(node)))))));
     let (is_over, mut rng, mut rebuilds) = (AtomicBool::new(false), StdRng::seed_from_u64(seed), 0);
     thread::scope(|scope| {
@@ -192,7 +191,7 @@ fn corrupt_under_load(rounds: u64, seed: u64) {
                 u64::from(fs::read(world.data_dir.join(&name).join("last-rebuild.json")).ok() != rebuilt_before);
         }
     });
-    let backup = directory.path().join("backup");
+    let backup = world.data_dir.join("backup");
     said(crate::sojourn().arg("backup").arg(backup).args(["--node", &world.at(2)])).done();
     let acknowledged: u64 = users.iter().map(|user| user.lock().expect("no wrong answer").acknowledged).sum();
     eprintln!("{rounds} corruptions, {rebuilds} rebuilds, {acknowledged} acknowledged writes");

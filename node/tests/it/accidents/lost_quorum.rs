@@ -1,16 +1,17 @@
 //! Two of a region's three disks are gone.
 
-use super::{commands, follow, follow_all, join, start};
-use crate::dev::{eu, na};
-use sojourn_test_kit::{until, until_found};
+use super::{commands, follow, follow_all};
+use sojourn_test_kit::{
+    cluster::{CONTINENTS, eu, na},
+    until, until_found,
+};
 use std::fs;
 
 const RECOVER: &str = "sojourn recover --data-dir /var/lib/sojourn --lost na-1,na-2";
 
 #[test]
 fn a_region_goes_on_from_its_survivor_and_refuses_its_former_members() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let world = start(directory.path(), "na", &[]);
+    let world = crate::spec("na", 3).dev();
     let ids = Vec::from_iter((0..20).map(|number| format!("sess:{number}")));
     // So that it has all that is acknowledged.
     world.dev(&["kill", "na-2"]).done();
@@ -45,8 +46,9 @@ fn a_region_goes_on_from_its_survivor_and_refuses_its_former_members() {
 
     for former in ["na-1", "na-2"] {
         world.dev(&["start", former]).reports(1, &["was removed from the region"]);
+        fs::remove_dir_all(world.data_dir.join(former)).expect("removed");
     }
-    let _new = [1, 2].map(|node| join(crate::sojourn(), &world, node));
+    let _new = [1, 2].map(|node| world.regions()[0].join(node, &[]).expect("started"));
     until("all groups have three voters", || {
         let groups = world.shown_at(2, &["cluster", "status"])["groups"].take();
         let voters = |group: &serde_json::Value| {
@@ -63,8 +65,7 @@ fn a_region_goes_on_from_its_survivor_and_refuses_its_former_members() {
 #[test]
 #[ignore = "nine nodes: run by .ci/full"]
 fn a_survivor_that_is_behind_the_other_regions_takes_their_writes_back() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let world = start(directory.path(), "na,eu,apac", &[]);
+    let world = crate::spec("na,eu,apac", 3).delays(CONTINENTS).dev();
     let set = |port, id: &str, value: &str| assert_eq!(world.answer_at(port, &format!("SET sess:{id} {value}")), "+OK");
     let has = |port, id: &str, value: &str| {
         until_found(id, || world.redis_at(port, &format!("GET sess:{id}")), |answer| answer == value);

@@ -1,14 +1,16 @@
 //! More sessions than a node has memory for.
 
-use super::{follow_all, join, metric};
-use crate::dev::{World, na};
-use sojourn_test_kit::{free_ports, until};
+use super::{follow_all, metric};
+use sojourn_test_kit::{
+    cluster::{Cluster, na},
+    until,
+};
 use std::fs;
 
 const LIMIT_BYTES: u64 = 192 << 20;
 
 /// The most memory that the node has used since it started.
-fn peak_bytes(world: &World) -> u64 {
+fn peak_bytes(world: &Cluster) -> u64 {
     let status = fs::read_to_string(format!("/proc/{}/status", world.pids()[0])).expect("it runs");
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("a peak");
     1024 * peak.trim().trim_end_matches(" kB").parse::<u64>().expect("a number")
@@ -16,9 +18,7 @@ fn peak_bytes(world: &World) -> u64 {
 
 #[test]
 fn new_sessions_are_refused_before_memory_runs_out_and_a_restart_still_fits() {
-    let (directory, mut dev) = (tempfile::tempdir().expect("a directory"), crate::sojourn());
-    dev.env("SOJOURN_LIMITS_TOTAL_MEMORY_BYTES_MAX", LIMIT_BYTES.to_string());
-    let world = World::start_in(dev, free_ports(100), directory.path(), &["--regions", "na", "--nodes", "1"]);
+    let world = crate::spec("na", 1).set("limits.total_memory_bytes_max", LIMIT_BYTES).dev();
     let value = "v".repeat(150);
     let refusal = (0..2_000).find_map(|batch| {
         let requests =
@@ -43,16 +43,14 @@ fn new_sessions_are_refused_before_memory_runs_out_and_a_restart_still_fits() {
 
 #[test]
 fn one_full_node_makes_all_refuse_new_sessions_until_it_is_gone() {
-    let world = World::start(100, &["--regions", "na", "--nodes", "1"]);
-    let mut small = crate::sojourn();
-    small.env("SOJOURN_LIMITS_TOTAL_MEMORY_BYTES_MAX", "1MiB");
+    let world = crate::spec("na", 1).dev();
     assert_eq!(world.answer_at(na(0), "SET sess:old 1"), "+OK");
-    let small = join(small, &world, 1);
+    let small = world.regions()[0].join(1, &[("limits.total_memory_bytes_max", "1MiB".to_owned())]).expect("started");
     until("the other node refuses", || {
         world.redis_at(na(0), &format!("SET sess:{} 1", rand::random::<u64>())).starts_with("-OOM")
     });
     assert_eq!(world.answer_at(na(0), "SET sess:old 2"), "+OK");
     drop(small);
-    let _large = join(crate::sojourn(), &world, 1);
+    let _large = world.regions()[0].join(1, &[]).expect("started");
     until("there is room again", || world.redis_at(na(0), "SET sess:new 1") == "+OK");
 }

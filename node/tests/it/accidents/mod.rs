@@ -9,50 +9,25 @@ mod restore;
 mod stopping;
 mod users;
 
-use crate::dev::World;
 use rustix::process::{Pid, Signal, kill_process};
 use sojourn_gateway::health::Figures;
-use sojourn_test_kit::{Attended, Said, free_ports, http_get, until, workspace};
-use std::{
-    fs,
-    path::Path,
-    process::{Command, Stdio},
-};
-
-/// A cluster in `directory` whose nodes have these variables.
-fn start(directory: &Path, regions: &str, variables: &[(&str, &str)]) -> World {
-    let mut dev = crate::sojourn();
-    dev.envs(variables.iter().copied());
-    let ports = 100 * u16::try_from(regions.split(',').count()).expect("few");
-    let wan = ["--wan-delay", "na-eu=80ms,na-apac=150ms,eu-apac=120ms"];
-    let flags = [&["--regions", regions][..], if ports == 300 { &wan[..] } else { &[] }].concat();
-    World::start_in(dev, free_ports(ports), &directory.join("dev"), &flags)
-}
+use sojourn_test_kit::{Said, cluster::Cluster, http_get, until, workspace};
+use std::fs;
 
 /// A metric of a node of the first region; `None` while it does not tell.
-fn metric(world: &World, node: u16, name: &str) -> Option<f64> {
+fn metric(world: &Cluster, node: u16, name: &str) -> Option<f64> {
     let (_, text) = http_get(([127, 0, 0, 1], world.base_port + 10 * node + 2).into(), "/metrics").ok()?;
     Figures::parse(&text).sum(&format!("sojourn_{name}"))
 }
 
 /// Stops a node of the first region in order, so that it writes a checkpoint.
-fn terminate(world: &World, node: u16) {
+fn terminate(world: &Cluster, node: u16) {
     let pid = || {
         let nodes: serde_json::Value = serde_json::from_str(&world.dev(&["status", "-o", "json"]).out).expect("JSON");
         Pid::from_raw(nodes[usize::from(node)]["pid"].as_i64()?.try_into().ok()?)
     };
     kill_process(pid().expect("it runs"), Signal::TERM).expect("signalled");
     until("the node has stopped", || pid().is_none());
-}
-
-/// Starts a node that joins `na-0`, at the ports that `sojourn dev` would give it.
-fn join(mut serve: Command, world: &World, node: u16) -> Attended {
-    serve.args(["serve", "--join", &world.at(3), "--node-name", &format!("na-{node}"), "--node-data-dir"]);
-    serve.arg(world.data_dir.join(format!("new-{node}")));
-    for (port, key) in (10 * node..).zip(["grpc", "resp", "http", "peers"]) {
-        serve.args([format!("--listen-{key}"), world.at(port)]);
-    }
-    Attended::start(serve.stdout(Stdio::null()).stderr(Stdio::null()))
 }
 
 /// The commands in a runbook, without comments.
@@ -63,7 +38,7 @@ fn commands(page: &str) -> Vec<String> {
 }
 
 /// Runs a runbook's command, with `na-0` as its `NODE`. `sojourn dev` stands in for systemd.
-fn follow(world: &World, command: &str) -> Said {
+fn follow(world: &Cluster, command: &str) -> Said {
     let (data_dir, log) = (world.data_dir.join("na-0"), world.data_dir.join("na-0.log"));
     let line = match command.strip_prefix("ssh NODE ").unwrap_or(command) {
         "sudo systemctl stop sojourn" => format!("sojourn dev kill na-0 --data-dir {}", world.data_dir.display()),
@@ -79,7 +54,7 @@ fn follow(world: &World, command: &str) -> Said {
 }
 
 /// Runs all commands of a runbook, and returns what they print. Only `doctor` may fail, since it reports the accident.
-fn follow_all(world: &World, page: &str) -> String {
+fn follow_all(world: &Cluster, page: &str) -> String {
     let outputs = commands(page).into_iter().map(|command| {
         let said = follow(world, &command);
         assert!(said.code == 0 || command == "sojourn doctor", "{command}: {said:?}");

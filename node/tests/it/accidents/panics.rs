@@ -1,16 +1,16 @@
 //! Panics in a running node. The product cannot be told to panic, so this test program runs a node with a clock that does.
 
 use super::{metric, terminate};
-use crate::{
-    dev::{World, na},
-    process::until_ready,
-    wire,
-};
+use crate::wire;
 use rustix::process::{Resource, Rlimit, Signal, setrlimit};
 use sojourn_gateway::client_tasks;
 use sojourn_node::{config::Given, rebuild::RebuildRequest, run::serve, telemetry::init_logs};
 use sojourn_storage::env::{Clock, Env};
-use sojourn_test_kit::{Attended, free_addresses, http_get, region::unsynced, until, until_found};
+use sojourn_test_kit::{
+    Attended,
+    cluster::{in_process::unsynced, na},
+    eventually, free_addresses, http_get, until, until_found,
+};
 use std::{
     env,
     fs::{self, File},
@@ -92,7 +92,8 @@ impl PanickingNode {
         }
         let log = File::create(directory.path().join("log")).expect("a file");
         let child = Attended::start(command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(log));
-        until_ready(addresses[0]).await;
+        let is_ready = async || http_get(addresses[1], "/readyz").is_ok_and(|(status, _)| status == 200);
+        eventually("the node is ready", is_ready).await;
         Self { child, resp: addresses[0], http: addresses[1], grpc: addresses[2], directory }
     }
 
@@ -155,7 +156,7 @@ async fn a_panic_during_compaction_is_reported_as_corruption() {
 
 #[test]
 fn a_file_that_makes_the_engine_panic_leads_to_a_rebuild() {
-    let world = World::start(100, &["--regions", "na"]);
+    let world = crate::spec("na", 3).dev();
     assert_eq!(world.answer_at(na(0), "SET sess:1 kept"), "+OK");
     terminate(&world, 0);
     // The engine asserts that the number of levels, which is the first 7 in its manifests, has not changed.

@@ -1,10 +1,10 @@
 //! A cluster is lost, and the backup job now runs against its replacement, which has the same configuration and cluster id.
 
 use super::restore::{in_s3, object_names, s3_request, seaweedfs};
-use crate::{process::Process, wire};
+use crate::wire;
 use serde_json::Value;
 use sojourn_admin::api::{ClusterIdentity, ClusterMatch};
-use sojourn_test_kit::{Said, said, until_found, workspace};
+use sojourn_test_kit::{Said, cluster::Cluster, said, until_found, workspace};
 use std::{fs, path::PathBuf, time::Duration};
 
 /// The id of the cluster in [`released_backup`].
@@ -14,20 +14,18 @@ fn released_backup(commit: &str) -> PathBuf {
     workspace().join(format!("node/tests/released/{commit}-europe.sojourn"))
 }
 
-async fn empty_cluster() -> Process {
-    let node = Process::start_with(&["--region-world", CLUSTER_ID]).await;
-    wire::Client::connect(node.resp).await.expect("FLUSHALL", "+OK").await;
+fn empty_cluster() -> Cluster {
+    crate::spec("na", 1).set("region.world", CLUSTER_ID).serve()
+}
+
+async fn cluster_with_a_session() -> Cluster {
+    let node = empty_cluster();
+    wire::Client::connect(node.first().resp).await.expect("SET sess:1 kept EX 3600", "+OK").await;
     node
 }
 
-async fn cluster_with_a_session() -> Process {
-    let node = empty_cluster().await;
-    wire::Client::connect(node.resp).await.expect("SET sess:1 kept EX 3600", "+OK").await;
-    node
-}
-
-fn run(node: &Process, line: &str) -> Said {
-    said(crate::sojourn().args(line.split(' ')).env("SOJOURN_NODE", node.http.to_string()))
+fn run(node: &Cluster, line: &str) -> Said {
+    said(crate::sojourn().args(line.split(' ')).env("SOJOURN_NODE", node.first().http.to_string()))
 }
 
 /// The arguments of the command that `doctor` advises for backups; empty if they are healthy.
@@ -56,7 +54,7 @@ async fn a_replacement_does_not_overwrite_the_lost_clusters_file() {
     let only_copy = fs::read(&file).expect("read");
     std::os::unix::fs::symlink(&file, &link).expect("a link");
 
-    let replacement = empty_cluster().await;
+    let replacement = empty_cluster();
     let run = |line: &str| run(&replacement, line);
     run(&backup).reports(1, &["another cluster with the same `region.world`", "--overwrite"]);
     run(&format!("backup {link}")).reports(1, &["another cluster"]);
@@ -73,9 +71,9 @@ async fn a_replacement_does_not_overwrite_the_lost_clusters_file() {
     assert_eq!(advice(run, &check), "");
 }
 
-#[tokio::test]
-async fn a_backup_whose_cluster_is_unknown_is_kept_once() {
-    let node = empty_cluster().await;
+#[test]
+fn a_backup_whose_cluster_is_unknown_is_kept_once() {
+    let node = empty_cluster();
     let of_release = fs::read(released_backup("6ed93b8")).expect("read");
     for previous in [&of_release[..], &of_release[..40], b"SOJOURN\x63 of a later version"] {
         let directory = tempfile::tempdir().expect("a directory");
@@ -114,14 +112,14 @@ async fn a_replacement_neither_prunes_nor_overwrites_the_lost_clusters_objects()
     let upload = |key: &str| s3_request(&server, &["-T", &released], &format!("sessions/{key}")).done();
     upload("p/cluster-20200101T000000Z.sojourn");
     let lost = cluster_with_a_session().await;
-    in_s3(&server, &lost.http.to_string(), "secret", NIGHTLY).done();
+    in_s3(&server, &lost.first().http.to_string(), "secret", NIGHTLY).done();
     drop(lost);
     let before = object_names(&server);
     assert_eq!(before.len(), 2, "the backup of an earlier version is not pruned");
     let url = format!("s3://sessions/{}", before[1]);
 
-    let replacement = empty_cluster().await;
-    let run = |line: &str| in_s3(&server, &replacement.http.to_string(), "secret", line);
+    let replacement = empty_cluster();
+    let run = |line: &str| in_s3(&server, &replacement.first().http.to_string(), "secret", line);
     let restore = advice_to(&format!("restore {url} "), run, CHECK);
     run(&format!("backup {url}")).reports(1, &["another cluster", "--overwrite"]);
     for _night in 0..2 {

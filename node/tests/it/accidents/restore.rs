@@ -1,12 +1,17 @@
 //! Sessions that were deleted by mistake, and backups in S3-compatible storage.
 
 use super::follow_all;
-use crate::dev::{World, na};
-use sojourn_test_kit::{Launch, Said, free_ports, required, said, servers::Server, until};
+use sojourn_test_kit::{
+    Launch, Said,
+    cluster::{Cluster, na},
+    free_ports, required, said,
+    servers::Server,
+    until,
+};
 use std::{fs, process::Command, thread::sleep, time::Duration};
 
-fn one_node() -> World {
-    World::start(100, &["--regions", "na", "--nodes", "1"])
+fn one_node() -> Cluster {
+    crate::spec("na", 1).dev()
 }
 
 #[test]

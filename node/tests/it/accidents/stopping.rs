@@ -1,13 +1,11 @@
 //! Several nodes are asked to stop at the same time.
 
-use super::start;
 use sojourn_test_kit::{Attended, until};
 use std::{process::Stdio, thread::sleep, time::Duration};
 
 #[test]
 fn only_one_node_is_told_that_it_can_stop_unless_all_wait() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let world = start(directory.path(), "na", &[]);
+    let world = crate::spec("na", 3).dev();
     let hook = |node: u16| {
         let mut hook = crate::sojourn();
         hook.args(["cluster", "ok-to-stop", "--wait", "--unless-all-wait", "1s", "--node", &world.at(10 * node + 2)]);

@@ -1,8 +1,7 @@
 //! Faults that clients and settings bring about.
 
 use super::{Fault, Ward};
-use crate::dev::World;
-use sojourn_test_kit::{free_ports, until};
+use sojourn_test_kit::until;
 use std::{
     io::{BufRead, BufReader, Write},
     net::TcpStream,
@@ -17,8 +16,7 @@ use std::{
 
 pub fn at_one_node(directory: &Path) -> Vec<&'static str> {
     let data_dir = directory.join(".data/dev");
-    let ward =
-        Ward::new(World::start_with(free_ports(100), &data_dir, &["--regions", "na", "--nodes", "1"]), directory);
+    let ward = Ward::new(crate::spec("na", 1).directory(&data_dir).dev(), directory);
     ward.world.set_default(&[("fields", "json"), ("user_path", "user")]);
     let faults: [Fault; 8] = [
         ("too many sessions", |ward| a_namespace_is_full(ward, "--max-sessions", "3")),

@@ -3,10 +3,9 @@
 
 mod clients;
 
-use crate::dev::World;
 use rustix::thread::{UnshareFlags, unshare_unsafe};
 use serde_json::Value;
-use sojourn_test_kit::{free_ports, said, until, until_found, until_seen};
+use sojourn_test_kit::{cluster::Cluster, said, until, until_found, until_seen};
 use std::{
     cell::Cell,
     env,
@@ -52,7 +51,7 @@ fn in_a_region(directory: &Path) -> Vec<&'static str> {
         fs::create_dir_all(place).expect("created");
     }
     symlink(own, data_dir.join("na-0")).expect("linked");
-    let ward = Ward::new(World::start_with(free_ports(100), &data_dir, &["--regions", "na"]), directory);
+    let ward = Ward::new(crate::spec("na", 3).directory(&data_dir).dev(), directory);
     let full: [Fault; 2] = [("full disk", a_disk_is_full), ("full log", a_log_is_full)];
     if !is_small {
         eprintln!("SKIPPED: a full disk and a full log; only root may mount a small one");
@@ -71,13 +70,12 @@ fn in_a_region(directory: &Path) -> Vec<&'static str> {
 fn in_four_regions(directory: &Path) -> Vec<&'static str> {
     certify(directory, &["init"]);
     certify(directory, &["node", "world"]);
-    let mut dev = crate::sojourn();
-    for (key, file) in [("CERTIFICATE", "world.pem"), ("KEY", "world.key"), ("AUTHORITY", "authority.pem")] {
-        dev.env(format!("SOJOURN_TLS_{key}"), directory.join("certs").join(file));
+    let mut spec = crate::spec(&REGIONS.join(","), 1).directory(&directory.join(".data/dev"));
+    for (key, file) in [("tls.certificate", "world.pem"), ("tls.key", "world.key"), ("tls.authority", "authority.pem")]
+    {
+        spec = spec.set(key, directory.join("certs").join(file).display());
     }
-    let data_dir = directory.join(".data/dev");
-    let shape = ["--nodes", "1", "--regions", &REGIONS.join(",")];
-    let ward = Ward::new(World::start_in(dev, free_ports(400), &data_dir, &shape), directory);
+    let ward = Ward::new(spec.dev(), directory);
     let faults: [Fault; 5] = [
         ("certificate near its end", a_certificate_ends_soon),
         ("authority near its end", the_authority_ends_soon),
@@ -105,7 +103,7 @@ fn certify(directory: &Path, arguments: &[&str]) {
 
 /// A world, and somebody who knows nothing of it but what the doctor says.
 struct Ward {
-    world: World,
+    world: Cluster,
     /// Where `sojourn dev` was started.
     directory: PathBuf,
     /// The region whose first node is looked at.
@@ -113,7 +111,7 @@ struct Ward {
 }
 
 impl Ward {
-    fn new(world: World, directory: &Path) -> Self {
+    fn new(world: Cluster, directory: &Path) -> Self {
         Self { world, directory: directory.to_owned(), region: Cell::new("na") }
     }
 

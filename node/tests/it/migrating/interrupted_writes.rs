@@ -7,7 +7,7 @@ use sojourn_core::{
     migration::{Migration, Phase},
     region::RegionCommand,
 };
-use sojourn_test_kit::{region::Region, said, until, until_found, until_ok};
+use sojourn_test_kit::{cluster::in_process::Region, said, until, until_found, until_ok};
 use std::{
     io::{self, Read, Write},
     net::{SocketAddr, TcpListener, TcpStream},

@@ -5,14 +5,13 @@ mod region_losses;
 mod several_stores;
 mod store_failovers;
 
-use crate::dev::World;
 use redis::FromRedisValue;
 use sojourn_test_kit::{
-    free_ports, released, required,
+    released, required,
     servers::{self, Server},
     until,
 };
-use std::{net::SocketAddr, process::Command, thread};
+use std::{net::SocketAddr, thread};
 
 /// A Redis that keeps its data when it is killed.
 fn start_redis() -> Option<Server> {
@@ -39,8 +38,7 @@ fn a_migration_in_several_regions_is_named_before_an_upgrade() {
     }
     let (files, directory) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
     let program = released::sojourn(released::SECOND, directory.path()).expect("the release");
-    let arguments = ["--regions", "na,eu", "--nodes", "1"];
-    let world = World::start_in(Command::new(program), free_ports(200), &directory.path().join("data"), &arguments);
+    let world = crate::spec("na,eu", 1).program(program).dev();
     let commands: [&[&str]; 3] =
         [&["cluster", "restart-plan"], &["cluster", "ok-to-stop"], &["cluster", "upgrade", "status"]];
     let warns = |command: &[&str]| world.run(command).err.contains("Namespace default is being migrated");
@@ -56,7 +54,7 @@ fn a_migration_in_several_regions_is_named_before_an_upgrade() {
 #[test]
 fn a_dry_run_names_what_speaks_against_a_migration() {
     let files = tempfile::tempdir().expect("a directory");
-    let world = World::start(100, &["--regions", "na", "--nodes", "1"]);
+    let world = crate::spec("na", 1).dev();
     let url = format!("file:{}", files.path().display());
     let tried = |namespace: &str| world.done(&["migrate", "start", namespace, "--url", &url, "--dry-run"]).out;
 
@@ -79,7 +77,7 @@ fn a_dry_run_names_what_speaks_against_a_migration() {
 #[test]
 fn a_rollback_or_comparison_that_another_command_ends_fails() {
     let files = tempfile::tempdir().expect("a directory");
-    let world = World::start(100, &["--regions", "na", "--nodes", "1"]);
+    let world = crate::spec("na", 1).dev();
     let url = format!("file:{}", files.path().display());
     let status = || world.json(&["migrate", "status", "default"])["migrations"][0].take();
     let advance = || world.done(&["migrate", "advance", "default", "--force"]);

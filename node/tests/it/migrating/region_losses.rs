@@ -1,9 +1,12 @@
 //! Migrations whose region is lost in phase 3 with unreplicated copies, and returns in phase 4.
 
 use super::start_redis;
-use crate::dev::{World, entry, eu, na};
 use serde_json::Value;
-use sojourn_test_kit::until;
+use sojourn_test_kit::{
+    client::cli::entry,
+    cluster::{Cluster, eu, na},
+    until,
+};
 
 #[test]
 fn unreplicated_copies_undo_neither_saves_nor_logouts_of_the_successor() {
@@ -40,8 +43,8 @@ fn an_unreplicated_copy_does_not_replace_a_save_after_a_forced_advance() {
 }
 
 /// A cluster in which all regions have copies of the sessions `ids`. Copying is paused, so a failover starts no round.
-fn in_phase_3(url: &str, ids: &[&str]) -> World {
-    let world = World::start(300, &["--nodes", "1"]);
+fn in_phase_3(url: &str, ids: &[&str]) -> Cluster {
+    let world = crate::spec("na,eu,apac", 1).dev();
     // So that na still writes when it is cut off.
     world.done(&["region", "policy", "--failover", "operator"]);
     until("na needs no lease", || region_na(&world)["leased"] == false);
@@ -56,7 +59,7 @@ fn in_phase_3(url: &str, ids: &[&str]) -> World {
 }
 
 /// Fails na over after it has acknowledged `commands` that no other region has received.
-fn lose_na_after(world: &World, commands: &[&str]) {
+fn lose_na_after(world: &Cluster, commands: &[&str]) {
     ["na-eu", "na-apac"].into_iter().for_each(|pair| drop(world.dev(&["wan", "cut", pair]).done()));
     for command in commands {
         let answer = world.answer_at(na(0), command);
@@ -68,7 +71,7 @@ fn lose_na_after(world: &World, commands: &[&str]) {
     });
 }
 
-fn bring_na_back(world: &World) {
+fn bring_na_back(world: &Cluster) {
     world.dev(&["wan", "heal"]).done();
     world.dev(&["start", "na-0"]).done();
     until("na has returned", || {
@@ -81,7 +84,7 @@ fn bring_na_back(world: &World) {
     });
 }
 
-fn advance_to(world: &World, next: u8, flags: &[&str]) {
+fn advance_to(world: &Cluster, next: u8, flags: &[&str]) {
     until("the next phase", || {
         let status = world.shown_at(eu(0) + 1, &["migrate", "status", "default"]);
         let phase = status["migrations"][0]["currentPhase"].as_u64();
@@ -91,10 +94,10 @@ fn advance_to(world: &World, next: u8, flags: &[&str]) {
 }
 
 /// Whether the command succeeded.
-fn run_at_eu(world: &World, arguments: &[&str]) -> bool {
+fn run_at_eu(world: &Cluster, arguments: &[&str]) -> bool {
     world.run_at(eu(0) + 1, arguments).code == 0
 }
 
-fn region_na(world: &World) -> Value {
+fn region_na(world: &Cluster) -> Value {
     entry(&world.shown_at(eu(0) + 1, &["region", "status"])["regions"], "region", "na").clone()
 }

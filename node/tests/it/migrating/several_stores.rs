@@ -1,8 +1,12 @@
 //! Each of three regions migrates from its own Redis, with its own prefix, into one pinned namespace.
 
 use super::{query, start_redis, stored};
-use crate::dev::{World, eu, na};
-use sojourn_test_kit::{said, servers::Server, until, until_found};
+use sojourn_test_kit::{
+    cluster::{Cluster, eu, na},
+    said,
+    servers::Server,
+    until, until_found,
+};
 use std::{process::Command, thread};
 
 const REGIONS: [&str; 3] = ["na", "eu", "apac"];
@@ -10,14 +14,14 @@ const PORTS: [u16; 3] = [na(0), eu(0), 200 + na(0)];
 const MISSING: &str = "$-1";
 
 struct Story {
-    world: World,
+    world: Cluster,
     stores: [Server; 3],
 }
 
 #[test]
 fn each_region_migrates_from_its_own_store_and_back() {
     let [Some(na), Some(eu), Some(apac)] = REGIONS.map(|_| start_redis()) else { return };
-    let world = World::start(300, &["--regions", "na,eu,apac", "--nodes", "1"]);
+    let world = crate::spec("na,eu,apac", 1).dev();
     let mut story = Story { world, stores: [na, eu, apac] };
     story.start();
     story.every_region_serves_all(1);

@@ -2,7 +2,7 @@
 
 use super::query;
 use sojourn_test_kit::{
-    region::Region,
+    cluster::in_process::Region,
     required, run, said,
     servers::{self, Server},
     tool, until,

@@ -2,7 +2,7 @@
 
 use crate::wire::{Client, parts, shown};
 use sojourn_cluster::region::backend::REQUEST_TIMEOUT;
-use sojourn_test_kit::region::Region;
+use sojourn_test_kit::cluster::in_process::Region;
 use std::time::{Duration, Instant};
 
 /// So it is for a moment whenever a lead changes hands. A node that is left alone stays in that moment.

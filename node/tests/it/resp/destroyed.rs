@@ -7,7 +7,7 @@ use sojourn_core::{
     minted_ids::Minted,
     policy::{AfterDestroy, Policy},
 };
-use sojourn_test_kit::region::Region;
+use sojourn_test_kit::cluster::in_process::Region;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// An id that Sojourn has just minted.

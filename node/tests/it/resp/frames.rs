@@ -1,7 +1,7 @@
 //! Requests as bytes: pipelines, inline commands, bad frames, sizes of ids, and clients that stop reading or sending.
 
 use crate::wire::{Client, request, shown, words};
-use sojourn_test_kit::{in_one_of, region::Region};
+use sojourn_test_kit::{cluster::in_process::Region, in_one_of};
 use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,7 +3,7 @@
 
 use crate::wire::{Client, bulk, parts, shown};
 use sojourn_core::Slot;
-use sojourn_test_kit::region::{NODES, Region};
+use sojourn_test_kit::cluster::in_process::{NODES, Region};
 use std::collections::BTreeSet;
 
 /// Moves all leads away from a node by stopping and starting it; returns its number.

@@ -1,7 +1,9 @@
 //! What tools for Redis read: `INFO`, `LATENCY`, `SLOWLOG`, what Sentinels tell; and a real exporter that reads it for Prometheus.
 
 use crate::wire::{Client, bulk, parts, shown};
-use sojourn_test_kit::{Launch, eventually, http_get, region::Region, required, servers::Server, until_seen};
+use sojourn_test_kit::{
+    Launch, cluster::in_process::Region, eventually, http_get, required, servers::Server, until_seen,
+};
 use std::collections::BTreeMap;
 
 /// What Sentinels tell of a primary. Clients such as redis-py read it.

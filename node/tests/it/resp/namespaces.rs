@@ -11,7 +11,7 @@ use sojourn_core::{
     policy::{FieldsFormat, Policy},
     query::Filter,
 };
-use sojourn_test_kit::region::Region;
+use sojourn_test_kit::cluster::in_process::Region;
 use std::collections::BTreeMap;
 
 fn with_password(text: &str) -> Policy {

@@ -5,7 +5,7 @@ use sojourn_proto::sessions::{
     detail_of,
     v1::{ClearRequest, RevokeRequest, sessions_client::SessionsClient},
 };
-use sojourn_test_kit::{region::Region, retried};
+use sojourn_test_kit::{cluster::in_process::Region, retried};
 use std::{fs, net::SocketAddr, path::Path};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

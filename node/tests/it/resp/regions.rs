@@ -4,20 +4,21 @@ use super::{
     random,
     same::{Both, Compared},
 };
-use crate::{
-    dev::{World, eu, na},
-    wire::{Client, words},
+use crate::wire::{Client, words};
+use sojourn_test_kit::{
+    cluster::{eu, na},
+    in_one_of,
+    servers::Server,
 };
-use sojourn_test_kit::{in_one_of, servers::Server};
 use std::net::SocketAddr;
 
 /// Far longer than a command takes locally, so that each one would overtake replication. Short enough for thousands of them.
-const DELAYS: &str = "na-eu=8ms,na-apac=15ms,eu-apac=12ms";
+const DELAYS: &[(&str, &str, u64)] = &[("na", "eu", 8), ("na", "apac", 15), ("eu", "apac", 12)];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_regions_answer_as_one_redis_does() {
     let Some(redis) = crate::redis_server() else { return };
-    let world = World::start(300, &["--nodes", "1", "--wan-delay", DELAYS]);
+    let world = crate::spec("na,eu,apac", 1).delays(DELAYS).dev();
     // Redis keeps a key as long as it is told to.
     world.set_default(&[("foreign_absolute_timeout", "732000d")]);
     let regions = [na(0), eu(0), 200 + na(0)].map(|port| world.at(port).parse().expect("an address"));

@@ -13,7 +13,7 @@ use crate::{
     wire::{Client, bulk, parts, shown, words},
 };
 use sojourn_core::policy::Policy;
-use sojourn_test_kit::{PATIENCE, region::Region, servers::Server};
+use sojourn_test_kit::{PATIENCE, cluster::in_process::Region, servers::Server};
 use std::{
     net::SocketAddr,
     time::{Duration, Instant},

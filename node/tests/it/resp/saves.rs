@@ -7,7 +7,7 @@ use sojourn_core::{
     Answer, Key, Projection, Query,
     policy::{ConcurrentSaves, FieldsFormat, Policy},
 };
-use sojourn_test_kit::region::Region;
+use sojourn_test_kit::cluster::in_process::Region;
 
 const STORED: &[u8] = b"return redis.call('get', KEYS[1])";
 

@@ -6,7 +6,7 @@
 
 use super::same::{Both, run_table};
 use crate::wire::{Client, bulk, parts, shown};
-use sojourn_test_kit::{region::Region, servers::Server};
+use sojourn_test_kit::{cluster::in_process::Region, servers::Server};
 use std::net::SocketAddr;
 
 /// The node that the application is connected to. Nobody has changed which events it tells.

@@ -8,7 +8,7 @@ use sojourn_core::{
     policy::{FieldsFormat, Policy},
     region::DEFAULT_NAMESPACE,
 };
-use sojourn_test_kit::{eventually, region::Region};
+use sojourn_test_kit::{cluster::in_process::Region, eventually};
 use std::time::{Duration, Instant};
 
 const SILENCE: Duration = Duration::from_millis(100);

@@ -1,12 +1,13 @@
-//! Finds the `sojourn` that is run, and never a stale one.
+//! Finds the `sojourn` that is run, and never a stale one unnoticed.
 
-use super::workspace;
-use crate::figures::tell;
+use crate::workspace;
 use anyhow::{Context, ensure};
 use std::{
     env, fs,
+    io::{Write, stderr},
     path::{Path, PathBuf},
     process::Command,
+    sync::Once,
 };
 
 /// How a binary was built.
@@ -45,22 +46,25 @@ impl Profile {
     }
 }
 
-/// The `sojourn` binary, at least as new as its sources: the one that `SOJOURN_BIN` names, or the workspace's own in the
+/// The `sojourn` binary: the one that `SOJOURN_BIN` names, or the workspace's own in the
 /// profile of this process, built now if need be.
 ///
 /// # Errors
-/// A stale `SOJOURN_BIN`, or sources that do not build.
+/// A missing `SOJOURN_BIN`, or sources that do not build.
 pub fn sojourn_binary() -> anyhow::Result<PathBuf> {
     let changed = |file: &PathBuf| fs::metadata(file).and_then(|file| file.modified()).ok();
     let sources = [files_below(&workspace().join("node"))?, files_below(&workspace().join("proto"))?].concat();
-    let newest = sources.iter().filter_map(changed).max();
+    let tests = workspace().join("node/tests");
+    let newest = sources.iter().filter(|source| !source.starts_with(&tests)).filter_map(changed).max();
     let is_fresh = |binary: &PathBuf| changed(binary) >= newest;
     if let Some(given) = env::var_os("SOJOURN_BIN").map(PathBuf::from) {
-        ensure!(
-            is_fresh(&given),
-            "SOJOURN_BIN={} is missing or older than the sources: build it again",
-            given.display()
-        );
+        ensure!(given.is_file(), "SOJOURN_BIN={} does not exist", given.display());
+        if !is_fresh(&given) {
+            static WARNED: Once = Once::new();
+            WARNED.call_once(|| {
+                drop(writeln!(stderr(), "warning: SOJOURN_BIN={} is older than the sources", given.display()))
+            });
+        }
         return Ok(given);
     }
     let target = env::var_os("CARGO_TARGET_DIR").map_or_else(|| workspace().join("target"), PathBuf::from);
@@ -74,7 +78,7 @@ pub fn sojourn_binary() -> anyhow::Result<PathBuf> {
 
 fn build(profile: Profile) -> anyhow::Result<()> {
     // It may take minutes, and whoever waits should know for what.
-    tell("`sojourn` is older than its sources: it is built first");
+    let _unread = writeln!(stderr(), "`sojourn` is older than its sources: it is built first");
     let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     // The whole workspace is named so that dependencies keep the features, and so the builds, that tests have.
     command.current_dir(workspace()).args(["build", "--quiet", "--workspace", "--bin", "sojourn"]);

@@ -1,7 +1,7 @@
 //! A region to which clients speak TLS as a user. Those without either are let in as well, since they are on this machine.
 
-use super::{Node, Region, RegionOptions, http_get, run, wait_until};
-use crate::admin::AGREED_MAX;
+use super::{Node, Region, Spec};
+use crate::{client::admin::AGREED_MAX, http_get, run, wait_until};
 use std::{path::PathBuf, process::Command};
 use tempfile::TempDir;
 
@@ -23,7 +23,7 @@ impl SecuredRegion {
     ///
     /// # Errors
     /// As [`Region::start`].
-    pub fn start(options: &RegionOptions) -> anyhow::Result<Self> {
+    pub fn start(options: &Spec) -> anyhow::Result<Self> {
         let program = options.binary()?;
         let files = tempfile::Builder::new().prefix("sojourn-certificates-").tempdir_in(&options.place)?;
         let certs = |arguments: &[&str]| {

@@ -13,8 +13,8 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 pub use redis::Value as Reply;
 
 /// How long a server may refuse for now, on a machine that stands still at times, and when it is asked again.
-pub(crate) const REFUSED_MAX: Duration = Duration::from_secs(180);
-pub(crate) const PAUSE: Duration = Duration::from_millis(10);
+pub const REFUSED_MAX: Duration = Duration::from_secs(180);
+pub const PAUSE: Duration = Duration::from_millis(10);
 
 /// What servers say to commands that may be sent again: they look for a leader, or have just started.
 const FOR_NOW: [&str; 4] = ["CLUSTERDOWN", "TRYAGAIN", "LOADING", "MASTERDOWN"];

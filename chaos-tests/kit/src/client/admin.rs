@@ -1,10 +1,20 @@
 //! What operators ask of a node over HTTP.
 
-use crate::process::{Node, Request, until_done, wait_until};
+use crate::{
+    PATIENCE, Request,
+    cluster::{Cluster, Node},
+    until_done, wait_until,
+};
 use anyhow::{Context, ensure};
 use serde::{Serialize, de::DeserializeOwned};
+use serde_json::Value;
 use sojourn_admin::api::{Group, Member, Namespace, RegionStatus, Regions, Replica, Status};
-use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
+use std::{
+    collections::BTreeMap,
+    io::{BufRead, BufReader, Read, Write},
+    net::{SocketAddr, TcpStream},
+    time::Duration,
+};
 
 /// How long a question may take, on a machine that stands still at times.
 pub const ASK_TIMEOUT: Duration = Duration::from_secs(60);
@@ -72,7 +82,7 @@ pub fn wait_settings(nodes: &[Node], settings: &[(&str, &str)]) -> anyhow::Resul
 }
 
 /// Whether every shard is where it should be, and replicas and leads are as even as can be.
-pub(crate) fn is_spread(status: &Status) -> bool {
+pub fn is_spread(status: &Status) -> bool {
     let shards = || status.groups.iter().filter(|group| group.group != "system");
     let settled = shards().all(|group| {
         let votes = group.replicas.iter().filter(|replica| replica.votes).count();
@@ -95,11 +105,37 @@ pub(crate) fn standing(status: &Status) -> String {
 }
 
 /// Who has a replica of a group, and who leads it.
-pub(crate) fn place(Group { group, leader, replicas, .. }: &Group) -> String {
+pub fn place(Group { group, leader, replicas, .. }: &Group) -> String {
     let replica = |Replica { node, votes, behind_entries, .. }: &Replica| match behind_entries {
         Some(behind) if !votes => format!("{node} (which learns, {behind} entries behind)"),
         Some(_) | None => node.clone(),
     };
     let nodes: Vec<String> = replicas.iter().map(replica).collect();
     format!("{group} is on {} and led by {}", nodes.join(" "), leader.as_deref().unwrap_or("nobody"))
+}
+
+impl Cluster {
+    /// The first message that a node sends to the dashboard.
+    pub fn live(&self, port: u16) -> Value {
+        let mut stream = BufReader::new(TcpStream::connect(self.at(port)).expect("connected"));
+        let request = "GET /v1/live HTTP/1.1\r\nHost: localhost\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\
+                       Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n";
+        stream.get_mut().write_all(request.as_bytes()).expect("written");
+        stream.by_ref().lines().map_while(Result::ok).find(String::is_empty);
+        // So long is the head of a frame of 126 bytes to 64 KiB.
+        stream.read_exact(&mut [0; 4]).expect("a frame");
+        serde_json::Deserializer::from_reader(stream).into_iter().next().expect("one").expect("JSON")
+    }
+
+    /// The figures of the node with this HTTP port.
+    pub fn metrics(&self, port: u16) -> String {
+        request("GET", "/metrics", "").send(self.address(port)).expect("answered").body
+    }
+
+    /// The JSON that the first node answers to `GET path`, once it can.
+    pub fn get(&self, path: &str) -> Value {
+        let answer = Request { timeout: PATIENCE, ..Request::get(path) };
+        let answer = answer.until_done(self.first().http, PATIENCE).expect("answered");
+        serde_json::from_str(&answer.body).expect("JSON")
+    }
 }

@@ -1,0 +1,6 @@
+//! Clients of a cluster: the Redis protocol, the admin API and the command line.
+
+pub mod admin;
+pub mod cli;
+mod inline;
+pub mod resp;
