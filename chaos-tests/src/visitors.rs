@@ -11,7 +11,8 @@ use sojourn_cluster::region::backend::REQUEST_TIMEOUT;
 use sojourn_test_kit::{
     client::{
         admin::{self, ASK_TIMEOUT},
-        resp::{Client, Reply, is_for_now, said, text},
+        resp::{Client, Reply, said, text},
+        transient::is_unavailable,
     },
     cluster::Node,
     wait_until,
@@ -472,7 +473,7 @@ enum Failed {
 fn ask(client: &mut Client, arguments: &[&[u8]]) -> Result<Reply, Failed> {
     let asked = Instant::now();
     match client.call(arguments) {
-        Ok(Reply::ServerError(error)) if is_for_now(error.code()) && asked.elapsed() >= REQUEST_TIMEOUT => {
+        Ok(Reply::ServerError(error)) if is_unavailable(error.code()) && asked.elapsed() >= REQUEST_TIMEOUT => {
             Err(Failed::NoLeader(said(&error)))
         }
         Ok(Reply::ServerError(error)) => Err(Failed::NoAnswer(said(&error))),

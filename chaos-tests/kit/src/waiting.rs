@@ -15,7 +15,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 /// Between two probes of a server that is not ready: short beside the times that are measured with them.
 const PROBE_EVERY: Duration = Duration::from_millis(5);
 
-/// Tries until something succeeds: servers refuse much while they look for a leader.
+/// Polls for a state; an error says why it is not reached yet. Requests use `client::transient::retry` instead.
 ///
 /// # Errors
 /// It did not in time; the last error says why.
@@ -89,7 +89,7 @@ pub async fn within(limit: Duration, what: &str, mut holds: impl AsyncFnMut() ->
     }
 }
 
-/// A test asks again while nobody answers: leaders may change at any time where machines are busy.
+/// As [`until_done`], in a task. Requests use `client::transient::until_available` instead.
 pub async fn until_ok<T, E: Display>(mut ask: impl AsyncFnMut() -> Result<T, E>) -> T {
     let began = Instant::now();
     loop {

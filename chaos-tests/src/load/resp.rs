@@ -6,7 +6,10 @@ use super::{
     target::{Confirm, Refused},
 };
 use anyhow::{bail, ensure};
-use sojourn_test_kit::client::resp::{Glance, encode, glance, is_for_now};
+use sojourn_test_kit::client::{
+    resp::{Glance, encode, glance},
+    transient::is_unavailable,
+};
 use std::{fmt, net::SocketAddr};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
@@ -152,7 +155,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RespConnection<S> {
 fn ensure_is(reply: Glance<'_>, expected: bool) -> anyhow::Result<()> {
     if let Glance::Error(text) = reply {
         let text = String::from_utf8_lossy(text).into_owned();
-        return Err(if is_for_now(&text) { Refused(text).into() } else { anyhow::anyhow!("refused: {text}") });
+        return Err(if is_unavailable(&text) { Refused(text).into() } else { anyhow::anyhow!("refused: {text}") });
     }
     ensure!(expected, "an unexpected reply: {reply:?}");
     Ok(())

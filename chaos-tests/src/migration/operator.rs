@@ -4,9 +4,12 @@ use anyhow::{Context, ensure};
 use sojourn_admin::api::{AdvanceMigration, BeginMigration, MigrationStatus, RollBack};
 use sojourn_test_kit::{
     Request,
-    client::admin::{self, DEFAULT_NAMESPACE},
+    client::{
+        admin::{self, DEFAULT_NAMESPACE},
+        transient::{CONFLICT, retry},
+    },
     cluster::Region,
-    until_done, wait_until,
+    wait_until,
 };
 use std::{net::SocketAddr, time::Duration};
 
@@ -29,12 +32,12 @@ impl Operator {
     pub fn begin(&self, url: &str) -> anyhow::Result<()> {
         let json = r#"{"settings":{"fields":"json","user_path":"user"}}"#;
         let change = admin::request("PATCH", DEFAULT_NAMESPACE, json);
-        until_done("the namespace to change", PHASE_TIMEOUT, || self.answer(&change))?;
+        retry(PHASE_TIMEOUT, &[], || self.answer(&change))?;
         let store = [("url".to_owned(), url.to_owned())].into();
         let begin = BeginMigration { namespace: NAMESPACE.to_owned(), store, phase: 1, force: false, add: false };
         let json = serde_json::to_string(&begin)?;
         // An answer may be lost, and then the same is refused.
-        until_done("phase 1", PHASE_TIMEOUT, || {
+        retry(PHASE_TIMEOUT, &[CONFLICT], || {
             if self.is_in(1) { Ok(()) } else { self.post("/v1/migrations", &json).map(drop) }
         })
     }
@@ -43,7 +46,7 @@ impl Operator {
     pub fn go(&self, from: u8, to: u8) -> anyhow::Result<()> {
         if to < from {
             let json = serde_json::to_string(&RollBack { to: Some(to) })?;
-            self.until(&format!("phase {to}"), || self.post(&path("/rollback"), &json).is_ok())?;
+            retry(PHASE_TIMEOUT, &[CONFLICT], || self.post(&path("/rollback"), &json))?;
             return self.until(&format!("the return to phase {to}"), || self.is_in(to));
         }
         for next in from + 1..=to {
@@ -79,7 +82,7 @@ impl Operator {
 
     fn answer(&self, request: &Request<'_>) -> anyhow::Result<String> {
         let response = self.nodes.iter().find_map(|node| request.send(*node).ok()).context("no node answers")?;
-        ensure!(response.status == 200, "{} {}: {}", request.method, request.path, response.body);
+        ensure!(response.status == 200, "{} is answered with {}: {}", request.path, response.status, response.body);
         Ok(response.body)
     }
 }

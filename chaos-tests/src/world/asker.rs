@@ -6,6 +6,7 @@ use futures::future::try_join_all;
 use sojourn_test_kit::client::{
     admin::ASK_TIMEOUT,
     resp::{PAUSE, REFUSED_MAX, Reply, exchange, said, text},
+    transient::is_retryable,
 };
 use std::{
     net::SocketAddr,
@@ -48,18 +49,17 @@ impl Asker {
     /// What the node answers once it does not refuse, as it does while a leader is looked for or a way is cut.
     ///
     /// # Errors
-    /// It refuses for too long.
+    /// The connection fails, the error is not retryable, or it lasts too long.
     pub async fn until_answered(&mut self, arguments: &[&[u8]]) -> anyhow::Result<Reply> {
         let began = Instant::now();
         loop {
-            let refusal = match self.ask(arguments).await {
-                Ok(Reply::ServerError(refusal)) => said(&refusal),
-                Ok(reply) => return Ok(reply),
-                Err(error) => error.to_string(),
+            let refusal = match self.ask(arguments).await? {
+                Reply::ServerError(refusal) => said(&refusal),
+                reply => return Ok(reply),
             };
-            if began.elapsed() > REFUSED_MAX {
+            if !is_retryable(&refusal) || began.elapsed() > REFUSED_MAX {
                 let asked = String::from_utf8_lossy(&arguments.join(&b' ')).into_owned();
-                bail!("`{asked}` is refused for {REFUSED_MAX:?}: {refusal}");
+                bail!("`{asked}` is refused after {:?}: {refusal}", began.elapsed());
             }
             sleep(PAUSE).await;
         }

@@ -10,9 +10,10 @@ use sojourn_core::Slot;
 use sojourn_test_kit::{
     client::{
         admin,
-        resp::{self, Reply, is_for_now, said},
+        resp::{Reply, said},
+        transient::{is_unavailable, retry},
     },
-    cluster::{Cluster, Region, Spec},
+    cluster::{self, Cluster, Region, Spec},
     until_done, wait_until,
 };
 use std::{
@@ -51,13 +52,8 @@ fn drained(world: &mut Cluster) -> anyhow::Result<()> {
     let clients: Vec<Client> = world.regions().iter().map(connect).collect::<Result<_, _>>()?;
     let ids: Vec<SessionId> = (0..VISITED).map(|_| runtime.block_on(create(&clients[NA]))).collect::<Result<_, _>>()?;
     // Not the one that is killed: what it asked for may be asked again for minutes, as far as anybody knows.
-    let mut na = world.regions()[NA].nodes()[1].connect()?;
-    for number in 0..IDLE {
-        written(&mut na, &format!("SET idle:{number} {number} EX 86400"))?;
-    }
-    for number in 0..DOOMED {
-        written(&mut na, &format!("SET doomed:{number} v EX 86400"))?;
-    }
+    world.all(cluster::na(1), IDLE, "SET idle:{} {} EX 86400", "+OK");
+    world.all(cluster::na(1), DOOMED, "SET doomed:{} v EX 86400", "+OK");
     let all = (VISITED + IDLE + DOOMED) as u64;
     wait_until("all regions to know all", DRAINED_MAX, || homes(world).is_ok_and(|counts| counts == [all; 3]))
         .with_context(|| format!("of {all} sessions, they know {:?}", homes(world)))?;
@@ -85,11 +81,6 @@ fn drained(world: &mut Cluster) -> anyhow::Result<()> {
     }
     what_was_idle_or_ended_is_so(world)?;
     nothing_idle_is_left_in_it(world)
-}
-
-/// Writes, as soon as the region may.
-fn written(na: &mut resp::Client, command: &str) -> anyhow::Result<()> {
-    wait_until("na to write", PROGRESS_TIMEOUT, || na.say(command).is_ok())
 }
 
 /// A session to be visited. It shares its slot with no idle one, which could only leave together with it.
@@ -133,17 +124,16 @@ fn drain_under_visits(world: &mut Cluster, told: &[AtomicU64], failed: impl Fn()
     let moved_on = |before: &[u64]| now().iter().zip(before).all(|(now, before)| now > before);
     wait_until("all sessions to be visited", DRAINED_MAX, || failed() || moved_on(&[0; VISITED]))?;
     let drain = DrainRegion { region: "na".to_owned(), draining: true };
-    until_done("the drain to begin", DRAINED_MAX, || post(&world.regions()[1], "/v1/regions/drain", &drain))?;
+    retry(DRAINED_MAX, &[], || post(&world.regions()[1], "/v1/regions/drain", &drain))?;
     // Whoever leads its shards next goes on.
     world.regions_mut()[NA].kill(0)?;
     // Through every region, at home or not, before and after the session has moved.
     let mut asked = world.regions().iter().cycle();
     for number in 0..DOOMED {
-        let mut client = asked.next().context("a world has regions")?.nodes()[1].connect()?;
-        let id = format!("doomed:{number}");
-        wait_until("the session to end", DRAINED_MAX, || {
-            matches!(client.call(&[b"DEL", id.as_bytes()]), Ok(Reply::Int(_)))
-        })?;
+        let node = &asked.next().context("a world has regions")?.nodes()[1];
+        let reply = world.served_at(node.resp.port() - world.base_port, &format!("DEL doomed:{number}"));
+        // A retry finds the session deleted.
+        ensure!(reply == ":1" || reply == ":0", "DEL doomed:{number}: {reply}");
     }
     // A session that is written without pause leaves when no answer of it may be asked for again, which is a matter of luck.
     wait_until("what is idle to leave", DRAINED_MAX, || {
@@ -226,7 +216,7 @@ fn nothing_idle_is_left_in_it(world: &mut Cluster) -> anyhow::Result<()> {
             let mut written = Ok(Reply::Nil);
             wait_until("whoever leads the session", DRAINED_MAX, || {
                 written = client.call(&[b"SET", id.as_bytes(), b"after", b"XX", b"EX", b"86400"]);
-                !matches!(&written, Ok(Reply::ServerError(error)) if is_for_now(error.code()) && !said(error).contains(&of_na))
+                !matches!(&written, Ok(Reply::ServerError(error)) if is_unavailable(error.code()) && !said(error).contains(&of_na))
             })?;
             let written = written?;
             ensure!(written == Reply::Okay, "{id} in {}: {written:?}", region.name());

@@ -23,16 +23,16 @@ fn what_is_acknowledged_outlives_its_region() {
 
 fn writes_pass_while_another_region_is_up(world: &Cluster) {
     // The streams come up after the nodes.
-    until("the first write is acknowledged", || world.redis_at(na(0), "SET first v EX 3600") == "+OK");
+    assert_eq!(world.served_at(na(0), "SET first v EX 3600"), "+OK", "the first write is acknowledged");
     for number in 0..10 {
         // A busy machine may be too slow for one try.
-        until("it is acknowledged", || world.redis_at(na(number % 3), &format!("SET a:{number} v EX 3600")) == "+OK");
+        assert_eq!(world.served_at(na(number % 3), &format!("SET a:{number} v EX 3600")), "+OK", "it is acknowledged");
         let counted = world.redis_at(na(0), &format!("INCR count:{number}"));
         let is_late = counted.starts_with("-NOREPLICAS") || counted.starts_with("-CLUSTERDOWN");
         assert!(counted == ":1" || is_late, "{counted}");
     }
     // What was set through one region holds in the other, too.
-    until("theirs is acknowledged", || world.redis_at(eu(0), "SET theirs v EX 3600") == "+OK");
+    assert_eq!(world.served_at(eu(0), "SET theirs v EX 3600"), "+OK", "theirs is acknowledged");
 }
 
 fn without_one_they_are_refused_in_time_and_repeated_later(world: &Cluster) {
@@ -54,17 +54,13 @@ fn without_one_they_are_refused_in_time_and_repeated_later(world: &Cluster) {
         began.elapsed() < IN_TIME
     });
     world.dev_all("cont", "eu");
-    until("the write is acknowledged", || world.redis_at(na(0), "SET a:0 w EX 3600") == "+OK");
-    until("what they order is read", || world.redis_at(na(2), "GET theirs") == "v");
+    assert_eq!(world.served_at(na(0), "SET a:0 w EX 3600"), "+OK", "the write is acknowledged");
+    assert_eq!(world.served_at(na(2), "GET theirs"), "v", "what they order is read");
 }
 
 /// Writes until another region has it: a busy one may be late.
 fn acknowledged(world: &Cluster, port: u16, line: &str) {
-    until("the write is acknowledged", || {
-        let answer = world.answer_at(port, line);
-        assert!(answer == "+OK" || answer.starts_with("-NOREPLICAS"), "{line}: {answer}");
-        answer == "+OK"
-    });
+    assert_eq!(world.served_at(port, line), "+OK", "{line}");
 }
 
 fn what_was_acknowledged_is_in_the_other_region_when_the_first_is_killed(world: &Cluster) {

@@ -162,7 +162,7 @@ fn a_partitioned_region_confirms_no_logout_and_blocks_no_login_elsewhere() {
     assert_eq!(world.answer_at(NA, "SET visitor value NX EX 3600"), "+OK");
 
     world.dev(&["wan", "heal"]).done();
-    until("the retry is confirmed", || world.redis_at(APAC, "DEL session") == ":0");
+    assert_eq!(world.served_at(APAC, "DEL session"), ":0", "the retry is confirmed");
 }
 
 /// Needs `cart` at home in apac, which has just become unreachable.

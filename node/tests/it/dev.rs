@@ -2,7 +2,7 @@
 
 use sojourn_test_kit::{
     Said,
-    client::{admin::request, cli::entry, resp::is_for_now},
+    client::{admin::request, cli::entry, transient::is_unavailable},
     cluster::{Cluster, na},
     said, until, until_found,
 };
@@ -98,10 +98,10 @@ fn what_clients_gave_up_while_a_node_was_frozen_is_not_done(world: &Cluster) {
     std::thread::sleep(Duration::from_millis(1_500));
     world.dev(&["cont", "na-1"]).done();
     let answer = waits.next().expect("answered");
-    if is_for_now(&answer[1..]) {
+    if is_unavailable(&answer) {
         world.answer_at(PORT, "SET sess:waited-for v EX 3600");
     }
-    assert!(answer == "+OK" || is_for_now(&answer[1..]), "{answer}");
+    assert!(answer == "+OK" || is_unavailable(&answer), "{answer}");
     assert_eq!(world.answer_at(PORT, "GET sess:waited-for"), "v");
     assert_eq!(world.answer_at(PORT, "GET sess:given-up"), "$-1", "it may have been sent again, and ended since");
     world.change_at(PORT, "DEL sess:waited-for", ":1", ":0");

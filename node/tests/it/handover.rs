@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use sojourn_test_kit::{
-    client::cli::entry,
+    client::{cli::entry, transient::is_retryable},
     cluster::{Cluster, eu, na},
     until,
 };
@@ -63,8 +63,7 @@ fn write_under_leases(world: &Cluster) {
 /// Sessions of users who came in through na.
 fn log_in(world: &Cluster) {
     for number in 0..20 {
-        let set = || world.redis_at(na(number % 3), &format!("SET sess:{number} first EX 3600"));
-        until("na writes", || set() == "+OK");
+        assert_eq!(world.served_at(na(number % 3), &format!("SET sess:{number} first EX 3600")), "+OK");
     }
 }
 
@@ -84,7 +83,7 @@ fn an_heir_acts_within_the_lease_and_a_moment(world: &Cluster) -> Result<(), Str
     let lost = Instant::now();
     let stolen = world.redis_at(eu(0), "SET sess:0 stolen EX 3600");
     assert!(stolen.starts_with("-CLUSTERDOWN") || parted.elapsed() > STILL_LEASED, "na may still write: {stolen}");
-    until("somebody writes sessions of na", || world.redis_at(eu(0), "SET sess:0 second EX 3600") == "+OK");
+    assert_eq!(world.served_at(eu(0), "SET sess:0 second EX 3600"), "+OK", "somebody writes sessions of na");
     let took = lost.elapsed();
     eprintln!("sessions of na are writable {took:?} after it was stopped");
     if took >= LEASE + SLACK {
@@ -98,7 +97,7 @@ fn an_heir_acts_within_the_lease_and_a_moment(world: &Cluster) -> Result<(), Str
 }
 
 fn what_was_written_before_is_there(world: &Cluster) {
-    until("who does not act asks who does", || world.redis_at(apac(1), "GET sess:0") == "second");
+    assert_eq!(world.served_at(apac(1), "GET sess:0"), "second", "who does not act asks who does");
     for number in 1..20_u16 {
         for port in [eu(number % 3), apac(number % 3)] {
             // Shards begin one after the other, and are heard of in the next region later.
@@ -123,7 +122,7 @@ fn what_goes_on_acknowledges_nothing_stale(world: &Cluster) {
     // From the first moment on: an answer is as the others have it, or none.
     let answers = |port, command: &str, right: &str| {
         let answer = world.redis_at(port, command);
-        assert!(answer == right || answer.starts_with('-'), "{command}: {answer}");
+        assert!(answer == right || is_retryable(&answer), "{command}: {answer}");
         answer == right
     };
     for round in 0..30 {
@@ -132,7 +131,7 @@ fn what_goes_on_acknowledges_nothing_stale(world: &Cluster) {
         answers(na(round % 3), "GET sess:1", "third");
     }
     until("na asks who acts", || answers(na(1), "GET sess:0", "second") && answers(na(2), "GET sess:2", "$-1"));
-    until("na sends writes on", || world.redis_at(na(0), "SET sess:3 fourth EX 3600") == "+OK");
+    assert_eq!(world.served_at(na(0), "SET sess:3 fourth EX 3600"), "+OK", "na sends writes on");
     assert_eq!(world.answer_at(eu(0), "GET sess:3"), "fourth");
     assert_eq!(world.answer_at(na(0), "GET sess:3"), "fourth");
     until("it is known to be back", || region(world, eu(0), "na")["phase"] == "returning");

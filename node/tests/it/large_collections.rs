@@ -2,7 +2,7 @@
 
 use redis::{Connection, cmd};
 use sojourn_test_kit::{
-    client::cli::entry,
+    client::{cli::entry, transient::is_retryable},
     cluster::{Cluster, eu, na},
     until, until_found, until_seen,
 };
@@ -28,10 +28,13 @@ impl Index<'_> {
         redis::Client::open(format!("redis://{}", self.world.at(port)))?.get_connection()
     }
 
-    /// Repeats a command until it is answered.
+    /// Repeats a command while its error is retryable.
     fn ask<T: redis::FromRedisValue>(&self, port: u16, command: &redis::Cmd) -> T {
         until_seen("an answer", || {
-            self.connect(port).and_then(|mut to| command.query(&mut to)).map_err(|error| error.to_string())
+            command.query(&mut self.connect(port).expect("connected")).map_err(|error| {
+                assert!(error.code().is_some_and(is_retryable), "{error}");
+                error.to_string()
+            })
         })
     }
 

@@ -50,7 +50,7 @@ fn at_once(world: &Cluster) {
     for triple in triples() {
         let (home, ends, begins) = triple;
         let id = id(triple);
-        until("the session is written", || world.redis_at(port(home), &format!("SET {id} v EX 3600")) == "+OK");
+        assert_eq!(world.served_at(port(home), &format!("SET {id} v EX 3600")), "+OK", "the session is written");
         world.change_at(port(ends), &format!("DEL {id}"), ":1", ":0");
         refuses(world, port(begins), &id);
     }
@@ -66,7 +66,7 @@ fn once_all_have_heard(world: &Cluster) {
 }
 
 fn while_the_region_that_knows_is_cut_off(world: &Cluster) {
-    until("the session is written", || world.redis_at(port(0), "SET sess:cut v EX 3600") == "+OK");
+    assert_eq!(world.served_at(port(0), "SET sess:cut v EX 3600"), "+OK", "the session is written");
     for pair in ["na-eu", "na-apac"] {
         world.dev(&["wan", "cut", pair]).done();
     }

@@ -117,7 +117,8 @@ fn a_write_before_a_move_on_both_sides_of_a_partition_is_logged(cluster: &Cluste
     for link in ["na-eu", "na-apac"] {
         cluster.dev(&["wan", "cut", link]).done();
     }
-    assert_eq!(cluster.each(NA, COUNT, "SET s:{} unreplicated EX 3600", "+OK"), COUNT, "na still has its lease");
+    let writes = String::from_iter((0..COUNT).map(|number| format!("SET s:{number} unreplicated EX 3600\r\n")));
+    assert_eq!(Vec::from_iter(cluster.send(NA, &writes).take(COUNT)), ["+OK"; COUNT], "na still has its lease");
     move_all(NA);
     until("eu has taken over", || region(cluster, "na")["phase"] == "open");
     until("the sessions are in apac", || {
@@ -163,9 +164,14 @@ fn active_users_stay_logged_in_after_a_forced_failover(cluster: &Cluster) {
     });
     fail_back(cluster, "na");
     for port in [NA, EU] {
-        for (kind, exists) in [("saved", ":1"), ("touched", ":1"), ("idle", ":0"), ("destroyed", ":0")] {
+        for (kind, exists) in [("saved", ":1"), ("touched", ":1"), ("destroyed", ":0")] {
             cluster.all(port, COUNT, &format!("EXISTS {kind}:{{}}"), exists);
         }
+    }
+    // After a failover, expiry may be late.
+    let idle = String::from_iter((0..COUNT).map(|number| format!(" idle:{number}")));
+    for port in [NA, EU] {
+        until("the idle sessions expire", || cluster.served_at(port, &format!("EXISTS{idle}")) == ":0");
     }
     assert_eq!(cluster.json(&["region", "conflicts"]), Value::Array(Vec::new()));
 }

@@ -6,6 +6,7 @@ use crate::{
 };
 use sojourn_test_kit::{
     Said,
+    client::transient::is_transient,
     cluster::{Cluster, Spec},
     said,
 };
@@ -25,7 +26,7 @@ fn sojourn(node: &Cluster, user: Option<(&str, &str)>, new_password: &str, argum
     let began = Instant::now();
     loop {
         let output = said(&mut command);
-        if !output.err.contains("has no leader") || began.elapsed() > ANSWER_TIMEOUT {
+        if !is_transient(&output.err) || began.elapsed() > ANSWER_TIMEOUT {
             return output;
         }
     }

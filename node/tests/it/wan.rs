@@ -43,7 +43,7 @@ fn is_answered_nearby(world: &Cluster, line: &str, right: &str) -> bool {
 }
 
 fn what_is_new_is_asked_for_and_then_copied(world: &Cluster) {
-    until("the regions have met", || world.redis_at(EU, "GET nothing") == "$-1");
+    assert_eq!(world.served_at(EU, "GET nothing"), "$-1", "the regions have met");
     assert_eq!(world.answer_at(NA, "SET sess:1 first EX 3600"), "+OK");
     let (answer, took) = timed(world, EU, "HGET nobody:knows field");
     assert_eq!(answer, "$-1");
@@ -97,7 +97,7 @@ fn cut_one_way_no_copy_answers_either(world: &Cluster) {
     // What na sends still arrives, but nobody can say how far it was asked.
     until("the copy is too old", || world.redis_at(EU, "GET sess:1").starts_with("-CLUSTERDOWN"));
     world.dev(&["wan", "heal", "na-eu"]).done();
-    until("the copy answers again", || world.redis_at(EU, "GET sess:1") == "third");
+    assert_eq!(world.served_at(EU, "GET sess:1"), "third", "the copy answers again");
 }
 
 fn broken_connections_are_opened_again(world: &Cluster) {

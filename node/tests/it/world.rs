@@ -130,7 +130,7 @@ fn a_lost_region_takes_its_own_sessions_with_it_and_no_others(world: &Cluster) {
         lonely.err.contains("more than half of the regions must be up")
     });
     world.dev_all("start", "na");
-    until("the region is back", || world.redis_at(eu(2), "GET sess:5") == "second");
+    assert_eq!(world.served_at(eu(2), "GET sess:5"), "second", "the region is back");
     assert_eq!(world.answer_at(na(0), "GET sess:eu"), "still");
     until("na has heard", || world.redis_at(na(0), "GET sess:7") == "still");
 }

@@ -1,9 +1,10 @@
 //! What operators ask of a node over HTTP.
 
+use super::transient::{CONFLICT, retry};
 use crate::{
     PATIENCE, Request,
     cluster::{Cluster, Node},
-    until_done, wait_until,
+    wait_until,
 };
 use anyhow::{Context, ensure};
 use serde::{Serialize, de::DeserializeOwned};
@@ -50,9 +51,9 @@ pub fn post(http: SocketAddr, path: &str, body: &impl Serialize) -> anyhow::Resu
     ask(http, "POST", path, &serde_json::to_string(body)?)
 }
 
-/// Posts again and again, whatever speaks against it. Fails if that does not pass in time.
+/// Posts a change that may have to wait for an earlier one. Retries conflicts and transient errors only.
 pub fn insist(http: SocketAddr, path: &str, body: &impl Serialize) -> anyhow::Result<()> {
-    until_done(path, AGREED_MAX, || post(http, path, body).map(drop))
+    retry(AGREED_MAX, &[CONFLICT], || post(http, path, body).map(drop))
 }
 
 /// A region as a node shows it. Fails if the node does not know it.

@@ -1,5 +1,6 @@
 //! Runs admin commands against a cluster.
 
+use super::transient::is_transient;
 use crate::{
     PATIENCE, Said,
     cluster::{Cluster, Region},
@@ -7,9 +8,6 @@ use crate::{
 };
 use serde_json::Value;
 use std::{path::Path, process::Command, time::Instant};
-
-/// What the commands say of something that may succeed when it is done again.
-const AGAIN: [&str; 5] = ["again", "no leader", "have not all met", "have not all connected", "did not answer within"];
 
 impl Cluster {
     /// Runs `sojourn` with these arguments against this world.
@@ -20,7 +18,7 @@ impl Cluster {
         said(&mut command)
     }
 
-    /// As [`Cluster::run`], for what must succeed. It is run again as long as that is the advice.
+    /// As [`Cluster::run`], for what must succeed. It is repeated after transient errors only.
     pub fn done(&self, arguments: &[&str]) -> Said {
         let began = Instant::now();
         loop {
@@ -28,8 +26,7 @@ impl Cluster {
             if said.code == 0 {
                 return said;
             }
-            let is_for_now = AGAIN.iter().any(|advice| said.err.contains(advice));
-            assert!(is_for_now && began.elapsed() < PATIENCE, "{arguments:?}: {said:?}");
+            assert!(is_transient(&said.err) && began.elapsed() < PATIENCE, "{arguments:?}: {said:?}");
         }
     }
 

@@ -1,6 +1,7 @@
 //! Inline Redis commands, with replies as text. Ports are relative to the cluster's base port.
 
-use crate::{PATIENCE, cluster::Cluster, until_found};
+use super::transient::{PAUSE, is_retryable, is_unavailable};
+use crate::{PATIENCE, cluster::Cluster, until_found, until_seen};
 use sojourn_cluster::region::backend::REQUEST_TIMEOUT;
 use std::{
     io::{BufRead, BufReader, Write},
@@ -10,9 +11,6 @@ use std::{
 
 /// For how long a node may refuse for now, on a busy machine.
 const REFUSED_MAX: Duration = Duration::from_secs(60);
-
-/// What a node answers Redis clients that may ask again.
-const FOR_NOW: [&str; 3] = ["-CLUSTERDOWN", "-TRYAGAIN", "-LOADING"];
 
 impl Cluster {
     /// Sends requests to the port that is so far from the first, as a Redis client would; the lines that come from then on.
@@ -39,13 +37,13 @@ impl Cluster {
         loop {
             let asked = Instant::now();
             let answer = self.redis_at(port, line);
-            if !is_for_now(&answer) {
+            if !is_unavailable(&answer) {
                 return answer;
             }
             let has_looked = !answer.contains("has no leader") || asked.elapsed() >= REQUEST_TIMEOUT;
             assert!(has_looked, "{line} is refused after {:?}: {answer}", asked.elapsed());
             assert!(began.elapsed() < REFUSED_MAX, "{line} is refused for too long: {answer}");
-            std::thread::sleep(Duration::from_millis(20));
+            std::thread::sleep(PAUSE);
         }
     }
 
@@ -53,7 +51,7 @@ impl Cluster {
     /// been done, as has what other regions were too slow to confirm.
     pub fn change_at(&self, port: u16, line: &str, right: &str, again: &str) {
         let first = self.redis_at(port, line);
-        if is_for_now(&first) || first.starts_with("-NOREPLICAS") {
+        if is_retryable(&first) {
             let later = self.answer_at(port, line);
             assert!([right, again].contains(&later.as_str()), "{line}: {first}, then {later}");
         } else {
@@ -61,28 +59,38 @@ impl Cluster {
         }
     }
 
-    /// Sends one command for each of `count` sessions in one pipeline, with `{}` replaced by the session's number. Returns
-    /// how many were answered with `answer`, which has one line.
-    pub fn each(&self, port: u16, count: usize, command: &str, answer: &str) -> usize {
-        let requests: String = (0..count).map(|number| command.replace("{}", &number.to_string()) + "\r\n").collect();
-        self.send(port, &requests).take(count).filter(|line| line == answer).count()
+    /// The first reply to an idempotent command that is not a retryable error. It waits as long as a failover may take.
+    #[track_caller]
+    pub fn served_at(&self, port: u16, line: &str) -> String {
+        until_found(line, || self.redis_at(port, line), |reply| !is_retryable(reply))
     }
 
-    /// The same, until all are answered so.
-    pub fn all(&self, port: u16, count: usize, command: &str, answer: &str) {
-        until_found(command, || self.each(port, count, command, answer), |answered| *answered == count);
+    /// Pipelines a command for each of `count` keys, with `{}` replaced by the key's number. Commands that get a retryable
+    /// error are repeated. Every other reply must be the line `expected`.
+    #[track_caller]
+    pub fn all(&self, port: u16, count: usize, command: &str, expected: &str) {
+        let mut pending = Vec::from_iter((0..count).map(|number| command.replace("{}", &number.to_string())));
+        until_seen(command, || {
+            let (mut replies, mut result) = (self.send(port, &(pending.join("\r\n") + "\r\n")), Ok(()));
+            pending.retain(|command| {
+                let reply = replies.next().expect("a reply");
+                if reply == expected {
+                    return false;
+                }
+                assert!(is_retryable(&reply), "{command} at port {port}: expected {expected}, got {reply}");
+                result = Err(reply);
+                true
+            });
+            result
+        });
     }
 
     /// Waits until a region holds so many sessions.
     pub fn wait_for_count(&self, port: u16, count: usize) {
         until_found(
             "the sessions are replicated",
-            || self.redis_at(port, "DBSIZE"),
+            || self.served_at(port, "DBSIZE"),
             |size| *size == format!(":{count}"),
         );
     }
-}
-
-fn is_for_now(answer: &str) -> bool {
-    FOR_NOW.iter().any(|code| answer.starts_with(code))
 }

@@ -4,3 +4,4 @@ pub mod admin;
 pub mod cli;
 mod inline;
 pub mod resp;
+pub mod transient;

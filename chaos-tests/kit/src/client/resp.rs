@@ -1,5 +1,6 @@
 //! As much of Redis's protocol as a client needs. The crate `redis` reads replies, except those that a load only glances at.
 
+use super::transient::is_unavailable;
 use anyhow::{Context, bail, ensure};
 use redis::ServerError;
 use std::{
@@ -16,9 +17,6 @@ pub use redis::Value as Reply;
 pub const REFUSED_MAX: Duration = Duration::from_secs(180);
 pub const PAUSE: Duration = Duration::from_millis(10);
 
-/// What servers say to commands that may be sent again: they look for a leader, or have just started.
-const FOR_NOW: [&str; 4] = ["CLUSTERDOWN", "TRYAGAIN", "LOADING", "MASTERDOWN"];
-
 /// The text of a reply, if it has one.
 pub fn text(reply: &Reply) -> Option<String> {
     match reply {
@@ -31,11 +29,6 @@ pub fn text(reply: &Reply) -> Option<String> {
 /// An error as the server has said it.
 pub fn said(error: &ServerError) -> String {
     format!("{} {}", error.code(), error.details().unwrap_or_default())
-}
-
-/// Whether an error's text says that the same may be asked again.
-pub fn is_for_now(error: &str) -> bool {
-    FOR_NOW.iter().any(|code| error.starts_with(code))
 }
 
 /// Appends one command.
@@ -177,7 +170,7 @@ impl Client {
         let began = Instant::now();
         loop {
             let reply = self.call(arguments)?;
-            let is_refused = matches!(&reply, Reply::ServerError(error) if is_for_now(error.code()));
+            let is_refused = matches!(&reply, Reply::ServerError(error) if is_unavailable(error.code()));
             if !is_refused || began.elapsed() > REFUSED_MAX {
                 return Ok(reply);
             }

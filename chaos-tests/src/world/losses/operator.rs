@@ -5,7 +5,10 @@ use anyhow::ensure;
 use serde::Serialize;
 use sojourn_admin::api::{Conflict, Conflicts, FailBack, FailOver, ListConflicts, RegionStatus};
 use sojourn_test_kit::{
-    client::admin::{self, AGREED_MAX, DEFAULT_NAMESPACE},
+    client::{
+        admin::{self, AGREED_MAX, DEFAULT_NAMESPACE},
+        transient::{CONFLICT, retry},
+    },
     cluster::{Cluster, Region},
     until_done,
 };
@@ -81,7 +84,7 @@ impl Operator {
     /// Asks until it is agreed on: an answer may be lost, and then the same is refused.
     fn end_phase(&self, phase: &str, path: &str, body: &impl Serialize) -> anyhow::Result<()> {
         let has_ended = || admin::region(self.http, &self.name).is_ok_and(|region| region.phase != phase);
-        until_done(&format!("{path} of {}", self.name), AGREED_MAX, || match admin::post(self.http, path, body) {
+        retry(AGREED_MAX, &[CONFLICT], || match admin::post(self.http, path, body) {
             Err(refusal) if !has_ended() => Err(refusal),
             _done => Ok(()),
         })
@@ -94,6 +97,6 @@ pub(super) fn prepare(world: &Cluster, kind: Kind) -> anyhow::Result<()> {
     let settings = [("ack", ack), ("reads", "home")];
     let json = admin::change(&settings);
     let first = world.regions()[0].first().http;
-    until_done("the namespace to change", AGREED_MAX, || admin::ask(first, "PATCH", DEFAULT_NAMESPACE, &json))?;
+    retry(AGREED_MAX, &[], || admin::ask(first, "PATCH", DEFAULT_NAMESPACE, &json))?;
     world.regions().iter().try_for_each(|region| admin::wait_settings(region.nodes(), &settings))
 }

@@ -1,7 +1,7 @@
 //! What tests ask of a region and do to it behind the back of its clients.
 
 use super::{NODES, Region};
-use crate::{PATIENCE, eventually, until_ok};
+use crate::{PATIENCE, client::transient::until_available, eventually};
 use sojourn_cluster::region::{
     RegionNode,
     admin::bulk::{BulkOperation, BulkOutcome},
@@ -31,7 +31,7 @@ use std::{
 impl Region {
     /// What a node answers to queries, once somebody leads the shards.
     pub async fn read(&self, at: usize, queries: &[Read]) -> Vec<Answer> {
-        until_ok(async || self.node(at).read(queries.to_vec()).await.into_iter().collect::<Result<_, _>>()).await
+        until_available(async || self.node(at).read(queries.to_vec()).await.into_iter().collect::<Result<_, _>>()).await
     }
 
     /// Loses this region's copies of the slot of `id`, which `home` orders, as a bug would; says how many copies the region has
@@ -72,7 +72,7 @@ impl Region {
         for op in [set, Op::Destroy] {
             let command = Command { request: Request::default(), key: key(id), rules, touched: None, op };
             let write = async || self.any().write(vec![command.clone()]).await.pop().expect("one");
-            let outcome = until_ok(write).await;
+            let outcome = until_available(write).await;
             assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
         }
     }
@@ -103,7 +103,7 @@ impl Region {
 
     /// Changes what the region agrees on.
     pub async fn change(&self, command: RegionCommand) -> RegionOutcome {
-        until_ok(async || self.any().change_region(command.clone()).await).await
+        until_available(async || self.any().change_region(command.clone()).await).await
     }
 
     /// Creates a namespace, and waits until every node knows it.
@@ -188,7 +188,7 @@ impl Region {
     pub async fn orders(&self, id: &[u8]) -> bool {
         let query = Query::GetAtHome { key: key(id), projection: Projection::Summary };
         let read = async || self.any().read(vec![Read { shard: None, query: query.clone() }]).await.pop().expect("one");
-        matches!(until_ok(read).await, Answer::Seen { view: Some(_), .. })
+        matches!(until_available(read).await, Answer::Seen { view: Some(_), .. })
     }
 
     /// Has a node of this region move the session under `id` of the default namespace to another home.
@@ -200,7 +200,7 @@ impl Region {
     pub async fn revoke_at(&self, user: &str, epoch: u64) -> BulkOutcome {
         let op = Op::Revoke { user: user.as_bytes().into(), epoch, count_max: u64::MAX };
         let sweep = BulkOperation { namespace: DEFAULT_NAMESPACE, rules: Policy::default().rules(true), op };
-        until_ok(async || self.any().run_bulk(sweep.clone()).await).await
+        until_available(async || self.any().run_bulk(sweep.clone()).await).await
     }
 }
 
