@@ -11,5 +11,4 @@ pub mod peers;
 pub mod scale;
 pub mod sites;
 pub mod upgrade;
-pub mod visitors;
 pub mod world;

@@ -3,11 +3,13 @@
 //! Nothing started here outlives this process: a [`Child`] is killed when it is dropped, and the kernel kills it when this
 //! process dies in any other way.
 
+pub mod checker;
 mod child;
 #[cfg(feature = "cluster")]
 pub mod client;
 #[cfg(feature = "cluster")]
 pub mod cluster;
+pub mod history;
 mod http;
 mod ports;
 mod programs;
@@ -15,6 +17,8 @@ pub mod released;
 pub mod servers;
 mod usage;
 mod waiting;
+#[cfg(feature = "cluster")]
+pub mod workload;
 
 pub use child::{Child, Launch};
 pub use http::{Request, Response, http_get};

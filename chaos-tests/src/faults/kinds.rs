@@ -133,7 +133,7 @@ fn transfer(stage: &Stage, at: Place) -> anyhow::Result<()> {
 
 fn move_sessions(stage: &Stage, at: Place) -> anyhow::Result<()> {
     let (region, to) = (&stage.world.regions()[at.region], stage.world.regions()[at.other].name());
-    for id in stage.visitors[2 * at.region..][..2].iter().flat_map(super::Visitors::sessions) {
+    for id in stage.visitors[2 * at.region..][..2].iter().flat_map(super::Workload::sessions) {
         let json = serde_json::to_string(&MoveSession {
             namespace: "default".to_owned(),
             id,

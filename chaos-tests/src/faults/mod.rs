@@ -9,11 +9,7 @@ mod kinds;
 mod report;
 mod small_disk;
 
-use crate::{
-    figures::tell,
-    upgrade::finalize,
-    visitors::{Counts, LogoutWay, Visitors},
-};
+use crate::{figures::tell, upgrade::finalize};
 use anyhow::Context;
 use clap::Parser;
 use copies::Copies;
@@ -21,8 +17,9 @@ use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
 use report::Report;
 use small_disk::SmallDisk;
 use sojourn_test_kit::{
-    cluster::{Cluster, Region, Spec, sojourn_binary},
+    cluster::{Cluster, Node, Region, Spec, sojourn_binary},
     released,
+    workload::{self, Counts, LogoutWay, Options, User, Workload},
 };
 use std::{
     collections::BTreeSet,
@@ -60,7 +57,7 @@ pub struct FaultsArgs {
 /// A world in use.
 struct Stage {
     // Before the world: they end first.
-    visitors: Vec<Visitors>,
+    visitors: Vec<Workload>,
     copies: Copies,
     world: Cluster,
     /// That of the last node of the last region.
@@ -94,7 +91,12 @@ impl Stage {
     fn set(world: Cluster, small_disk: Option<SmallDisk>) -> anyhow::Result<Self> {
         let asked = |region: usize| &world.regions()[region % REGIONS].nodes()[..ASKED];
         let routes = (0..REGIONS).flat_map(|home| [[asked(home), asked(home)], [asked(home), asked(home + 1)]]);
-        let visit = |(route, first)| Visitors::travelling(first..first + USERS, route, LogoutWay::PLAIN);
+        let options =
+            Options { logouts: LogoutWay::PLAIN, expected_errors: &["out of disk space"], ..Options::default() };
+        let visit = |([home, visited], first): ([&[Node]; 2], usize)| {
+            let user = |number| User::new(number, visited, options).logging_in_at(home);
+            Workload::run((first..first + USERS).map(user), workload::visit)
+        };
         let visitors = routes.zip((0..).step_by(USERS)).map(visit).collect::<anyhow::Result<_>>()?;
         let copies = Copies::watch(&(0..REGIONS).map(asked).collect::<Vec<_>>());
         Ok(Self { visitors, copies, world, small_disk, report: Report::default() })
@@ -154,7 +156,7 @@ impl Stage {
             "  {name}: {} failed, longest visit {} ms, seen after {seen_ms} ms",
             counts.failures, counts.longest_ms
         ));
-        let failures: BTreeSet<String> = self.visitors.iter().flat_map(Visitors::take_failures).collect();
+        let failures: BTreeSet<String> = self.visitors.iter().flat_map(Workload::take_failures).collect();
         failures.iter().for_each(|failure| tell(&format!("    {failure}")));
         self.report.add(name, counts, seen_ms);
         Ok(())
@@ -167,13 +169,13 @@ impl Stage {
     }
 
     fn serves(&self) -> anyhow::Result<()> {
-        Visitors::all_visit(&self.visitors, 2)?;
+        Workload::all_visit(&self.visitors, 2)?;
         self.copies.wait_seen()
     }
 
     /// What users saw since the last call, and how many ms it took at most until a write was seen in another region.
     fn noticed(&self) -> (Counts, u64) {
-        (Visitors::take_all_counts(&self.visitors), self.copies.take_longest_ms())
+        (Workload::take_all_counts(&self.visitors), self.copies.take_longest_ms())
     }
 
     /// Ends all visits, and looks for every session that was used. For one that has ended, all regions are asked, so that takes long.

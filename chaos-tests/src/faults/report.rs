@@ -1,7 +1,7 @@
 //! What users noticed of each kind of fault.
 
-use crate::visitors::Counts;
 use anyhow::ensure;
+use sojourn_test_kit::workload::Counts;
 use std::fmt;
 
 /// A row for each kind, in the order in which they first happened.

@@ -14,6 +14,7 @@ use anyhow::{Context, anyhow};
 use futures::future::try_join_all;
 use rand::{SeedableRng, rngs::SmallRng};
 use serde::Serialize;
+pub use sojourn_test_kit::workload::Done;
 use std::{
     ops::Range,
     thread::{self, JoinHandle},
@@ -23,15 +24,6 @@ use tokio::{
     sync::{mpsc, watch},
     task::unconstrained,
 };
-
-/// An operation that was done.
-#[derive(Clone, Copy, Debug)]
-pub struct Done {
-    /// When it should have begun.
-    pub due: Instant,
-    /// From then until it was answered.
-    pub took: Duration,
-}
 
 /// How long those took that were due in a time, in ms.
 pub fn took_ms(done: &[Done], due: Range<Instant>) -> Vec<f64> {

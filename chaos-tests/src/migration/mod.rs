@@ -11,16 +11,14 @@ pub mod world;
 
 pub use old_store::{OldStore, StoreKind};
 
-use crate::{
-    figures::tell,
-    visitors::{LogoutWay, Report, Visitors},
-};
+use crate::figures::tell;
 use anyhow::Context;
 use clap::Parser;
 use operator::Operator;
 use sojourn_test_kit::{
     client::resp::Client,
     cluster::{Region, Spec},
+    workload::{LogoutWay, Report, Workload},
 };
 use std::{
     io::{Write, stdout},
@@ -134,7 +132,7 @@ pub fn migrate(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Report
     (0..SLEEPERS).try_for_each(|user| store.add(&format!("sleeper-{user}"), SESSION, LIFETIME))?;
     let operator = Operator::new(&region);
     operator.begin(&store.url())?;
-    let visitors = Visitors::start(0..plan.visitors, region.nodes(), LogoutWay::ALL)?;
+    let visitors = Workload::start(0..plan.visitors, region.nodes(), LogoutWay::ALL)?;
     let (mut report, mut phase) = (Report { rows: Vec::new(), expects_failures: true }, 1);
     for &(next, fault) in &plan.steps {
         let what = format!("phase {phase} to {next}, killed: {fault:?}");

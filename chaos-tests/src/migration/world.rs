@@ -4,12 +4,12 @@
 //! those as in any namespace; the simulation covers that.
 
 use super::{SESSION, SLEEPERS, missing, operator::Operator, sentinel::ReplicatedRedis};
-use crate::{
-    visitors::{Counts, LogoutWay, Report, Visitors},
-    world::losses::operator::Operator as RegionOperator,
-};
+use crate::world::losses::operator::Operator as RegionOperator;
 use anyhow::Context;
-use sojourn_test_kit::cluster::{Cluster, Spec};
+use sojourn_test_kit::{
+    cluster::{Cluster, Spec},
+    workload::{Counts, LogoutWay, Report, Workload},
+};
 use std::time::Duration;
 
 /// One way between two regions.
@@ -59,8 +59,8 @@ pub fn migrate(nodes: usize, users: usize, tell: &mut dyn FnMut(&str)) -> anyhow
     let (operator, about_na) = (Operator::new(eu), RegionOperator::at(eu, na));
     let in_regions = world.regions().iter().enumerate();
     let visitors =
-        in_regions.map(|(at, region)| Visitors::start(at * users..(at + 1) * users, region.nodes(), LogoutWay::PLAIN));
-    let visitors: Vec<Visitors> = visitors.collect::<anyhow::Result<_>>()?;
+        in_regions.map(|(at, region)| Workload::start(at * users..(at + 1) * users, region.nodes(), LogoutWay::PLAIN));
+    let visitors: Vec<Workload> = visitors.collect::<anyhow::Result<_>>()?;
     let (mut report, mut phase) = (Report { rows: Vec::new(), expects_failures: true }, 1);
     for step in STEPS {
         let what = format!("{step:?} in phase {phase}");
@@ -78,9 +78,9 @@ pub fn migrate(nodes: usize, users: usize, tell: &mut dyn FnMut(&str)) -> anyhow
             }),
         };
         let present = &visitors[usize::from(!na.is_running(0))..];
-        done.and_then(|()| Visitors::all_visit(present, VISITS))
+        done.and_then(|()| Workload::all_visit(present, VISITS))
             .with_context(|| format!("{what}\n{}", world.tails()))?;
-        report.rows.push((what, Visitors::take_all_counts(&visitors)));
+        report.rows.push((what, Workload::take_all_counts(&visitors)));
     }
     let mut redis = store.connect()?;
     let logged_out = missing(&mut redis, "sleeper", SLEEPERS)? as u64;

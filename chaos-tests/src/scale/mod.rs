@@ -10,7 +10,6 @@ mod report;
 use crate::{
     figures::tell,
     load::{Delays, Done, Keys, Load, Operation, Stop, Target},
-    visitors::{LogoutWay, Visitors},
 };
 use anyhow::Context;
 use clap::{Parser, value_parser};
@@ -20,6 +19,7 @@ use sojourn_admin::api::Status;
 use sojourn_test_kit::{
     client::admin::is_spread,
     cluster::{Region, Spec},
+    workload::{LogoutWay, Workload},
 };
 use std::{
     io::{Write, stdout},
@@ -84,7 +84,7 @@ pub fn run(args: &ScaleArgs) -> anyhow::Result<()> {
 
 struct Scaling<'a> {
     // Before the region: users go before the nodes do.
-    visitors: Vec<Visitors>,
+    visitors: Vec<Workload>,
     region: Region,
     report: Report,
     args: &'a ScaleArgs,
@@ -141,7 +141,7 @@ impl Scaling<'_> {
     fn welcome(&mut self, nodes: usize) -> anyhow::Result<()> {
         let visitors = self.args.visitors as usize;
         let (all, coming) = (self.region.nodes().len() * visitors, nodes * visitors);
-        self.visitors.push(Visitors::start(all - coming..all, self.region.nodes(), LogoutWay::PLAIN)?);
+        self.visitors.push(Workload::start(all - coming..all, self.region.nodes(), LogoutWay::PLAIN)?);
         Ok(())
     }
 
@@ -171,8 +171,8 @@ impl Scaling<'_> {
             .with_context(|| what.to_owned())?;
         let ended = Instant::now();
         // Whoever waits for an answer is waited for.
-        Visitors::all_go_on(&self.visitors).with_context(|| what.to_owned())?;
-        let done: Vec<Done> = self.visitors.iter().flat_map(Visitors::take_done).collect();
+        Workload::all_go_on(&self.visitors).with_context(|| what.to_owned())?;
+        let done: Vec<Done> = self.visitors.iter().flat_map(Workload::take_done).collect();
         let names = || after.members.iter().map(|member| member.node.as_str());
         let row = Row {
             step: what.to_owned(),
@@ -184,7 +184,7 @@ impl Scaling<'_> {
             held: Parts::of(&after.groups, names(), report::has),
             // On a machine that stands still, nobody may have begun a visit in a short step.
             visits: Delays::of(&done, began, ended).or_else(|_| Delays::of(&done, began, Instant::now()))?,
-            counts: Visitors::take_all_counts(&self.visitors),
+            counts: Workload::take_all_counts(&self.visitors),
         };
         tell(&format!("  {row}"));
         self.report.rows.push(row);
@@ -194,7 +194,7 @@ impl Scaling<'_> {
     /// Ends all visits, and looks for every session that there has to be. What is missing counts for the last step.
     fn look_at_all(&mut self) -> anyhow::Result<()> {
         tell("looking at all sessions");
-        for error in self.visitors.iter().flat_map(Visitors::errors) {
+        for error in self.visitors.iter().flat_map(Workload::errors) {
             tell(&format!("failed again: {error}"));
         }
         let last = self.report.rows.last_mut().context("no step was taken")?;

@@ -1,8 +1,9 @@
 //! What came of each step, as a table.
 
-use crate::{figures::table, load::Delays, visitors::Counts};
+use crate::{figures::table, load::Delays};
 use sojourn_admin::api::Group;
 use sojourn_core::ids::SLOTS;
+use sojourn_test_kit::workload::Counts;
 use std::fmt;
 
 /// One step.

@@ -3,10 +3,7 @@
 //! The region begins with an earlier build, by default that of the first release. Its nodes get this build, go back to the
 //! earlier one, and get this one again, one at a time. Then the upgrade is finalized, and the earlier build has to refuse.
 
-use crate::{
-    figures::tell,
-    visitors::{LogoutWay, Report, Visitors},
-};
+use crate::figures::tell;
 use anyhow::{Context, ensure};
 use clap::Parser;
 use sojourn_admin::api::Upgrade;
@@ -17,6 +14,7 @@ use sojourn_test_kit::{
     },
     cluster::{Cluster, Node, Region, Spec, sojourn_binary},
     released, until_done, wait_until,
+    workload::{LogoutWay, Report, Workload},
 };
 use std::{
     io::{Write, stdout},
@@ -63,7 +61,7 @@ pub fn run(args: &UpgradeArgs) -> anyhow::Result<()> {
 pub fn upgrade_region(from: Option<&Path>, users: usize, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Report> {
     let builds = Builds::find(from)?;
     let mut region = Region::start(&builds.earlier_region())?;
-    let visitors = Visitors::start(0..users, region.nodes(), LogoutWay::PLAIN)?;
+    let visitors = Workload::start(0..users, region.nodes(), LogoutWay::PLAIN)?;
     visitors.go_on()?;
     let mut report = Report::default();
     let there_and_back = [(0, true), (1, true), (1, false), (0, false), (0, true), (1, true), (2, true)];
@@ -100,12 +98,12 @@ pub fn upgrade_world(from: Option<&Path>, users: usize, tell: &mut dyn FnMut(&st
     let builds = Builds::find(from)?;
     let mut world = Cluster::start(&builds.earlier_region().in_three_regions(Duration::ZERO))?;
     let visit =
-        |(region, first): (&Region, usize)| Visitors::start(first..first + users, region.nodes(), LogoutWay::PLAIN);
-    let visitors: Vec<Visitors> =
+        |(region, first): (&Region, usize)| Workload::start(first..first + users, region.nodes(), LogoutWay::PLAIN);
+    let visitors: Vec<Workload> =
         world.regions().iter().zip((0..).step_by(users)).map(visit).collect::<anyhow::Result<_>>()?;
-    let go_on = || visitors.iter().try_for_each(Visitors::go_on);
+    let go_on = || visitors.iter().try_for_each(Workload::go_on);
     let mut report = Report::default();
-    let mut note = |step: String| report.rows.push((step, Visitors::take_all_counts(&visitors)));
+    let mut note = |step: String| report.rows.push((step, Workload::take_all_counts(&visitors)));
     for region in 0..world.regions().len() {
         for position in 0..world.regions()[region].nodes().len() {
             let step = format!("node {} of {} gets the new build", position + 1, world.regions()[region].name());
@@ -123,7 +121,7 @@ pub fn upgrade_world(from: Option<&Path>, users: usize, tell: &mut dyn FnMut(&st
     }
     go_on()?;
     note("the upgrade is finalized".to_owned());
-    for error in visitors.iter().flat_map(Visitors::errors) {
+    for error in visitors.iter().flat_map(Workload::errors) {
         tell(&format!("failed again: {error}"));
     }
     for (number, visitors) in visitors.into_iter().enumerate() {

@@ -8,10 +8,7 @@ use sojourn_test_kit::client::{
     resp::{PAUSE, REFUSED_MAX, Reply, exchange, said, text},
     transient::is_retryable,
 };
-use std::{
-    net::SocketAddr,
-    time::{Duration, Instant},
-};
+use std::{net::SocketAddr, time::Instant};
 use tokio::{
     net::TcpStream,
     time::{sleep, timeout},
@@ -22,18 +19,12 @@ pub(super) struct Asker {
     address: SocketAddr,
     /// None after a question that failed: what is left of it would be taken for the next answer.
     stream: Option<TcpStream>,
-    patience: Duration,
 }
 
 impl Asker {
     /// One that connects when it asks.
     pub fn new(address: SocketAddr) -> Self {
-        Self { address, stream: None, patience: ASK_TIMEOUT }
-    }
-
-    /// One that hangs up when no answer has come for this long.
-    pub fn patient_for(address: SocketAddr, patience: Duration) -> Self {
-        Self { patience, ..Self::new(address) }
+        Self { address, stream: None }
     }
 
     /// What the node answers, refusals included.
@@ -41,9 +32,9 @@ impl Asker {
     /// # Errors
     /// No answer, or none in time; what was asked may have been done.
     pub async fn ask(&mut self, arguments: &[&[u8]]) -> anyhow::Result<Reply> {
-        timeout(self.patience, self.exchange(arguments))
+        timeout(ASK_TIMEOUT, self.exchange(arguments))
             .await
-            .with_context(|| format!("no answer for {:?}", self.patience))?
+            .with_context(|| format!("no answer for {ASK_TIMEOUT:?}"))?
     }
 
     /// What the node answers once it does not refuse, as it does while a leader is looked for or a way is cut.

@@ -5,7 +5,7 @@ use crate::{app::PROGRESS_TIMEOUT, counts::visits};
 use anyhow::{Context, ensure};
 use futures::future::try_join_all;
 use sojourn_admin::api::{DrainRegion, DrainWhatIf, Draining, List, Page, RegionStatus, Session as Shown, Which};
-use sojourn_client::{Client, Error, NewSession, Put, SessionId};
+use sojourn_client::{Client, Error, NewSession, Put, Session, SessionId};
 use sojourn_core::Slot;
 use sojourn_test_kit::{
     client::{
@@ -14,6 +14,7 @@ use sojourn_test_kit::{
         transient::{is_unavailable, retry},
     },
     cluster::{self, Cluster, Region, Spec},
+    history::{Event, History, Operation, Outcome, now_ms},
     until_done, wait_until,
 };
 use std::{
@@ -61,22 +62,20 @@ fn drained(world: &mut Cluster) -> anyhow::Result<()> {
     until_done("what a drain would do", DRAINED_MAX, || foreseen(world, all))?;
 
     let (stop, acknowledged) = (AtomicBool::new(false), [const { AtomicU64::new(0) }; VISITED]);
-    std::thread::scope(|scope| {
+    let mut histories = std::thread::scope(|scope| {
         let visitors = ids.iter().zip(&acknowledged).map(|(id, told)| visit(&clients, id, told, &stop));
         let visiting = scope.spawn(|| runtime.block_on(try_join_all(visitors)));
         let done = drain_under_visits(world, &acknowledged, || visiting.is_finished());
         stop.store(true, Ordering::Relaxed);
         let visited = visiting.join().map_err(|_| anyhow::anyhow!("a visitor panicked"))?;
-        visited.map(drop)?;
-        done
+        visited.and_then(|histories| done.map(|()| histories))
     })?;
-    for (id, told) in ids.iter().zip(&acknowledged) {
+    for (id, history) in ids.iter().zip(&mut histories) {
         // A region may answer with a state of a second ago to somebody who has not seen a later one.
         let seen: Vec<_> = clients.iter().filter_map(|client| client.token(id)).collect();
         for client in &clients {
             seen.iter().for_each(|seen| client.resume(id, *seen));
-            let session = runtime.block_on(client.get(id))?.context("a session that was counted in is gone")?;
-            ensure!(visits(&session) == told.load(Ordering::Relaxed), "{} visits of {told:?}", visits(&session));
+            runtime.block_on(read(client, id, history))?;
         }
     }
     what_was_idle_or_ended_is_so(world)?;
@@ -86,7 +85,7 @@ fn drained(world: &mut Cluster) -> anyhow::Result<()> {
 /// A session to be visited. It shares its slot with no idle one, which could only leave together with it.
 async fn create(client: &Client) -> Result<SessionId, Error> {
     loop {
-        let id = client.create(NewSession::new().field("visits", "0")).await?.id;
+        let id = client.create(NewSession::new().field("visits", "1")).await?.id;
         if (0..IDLE).all(|number| Slot::of(format!("idle:{number}").as_bytes()) != Slot::of(id.expose())) {
             return Ok(id);
         }
@@ -95,19 +94,22 @@ async fn create(client: &Client) -> Result<SessionId, Error> {
 }
 
 /// Reads and writes a session in one region after the other until told to stop. The token goes along.
-async fn visit(clients: &[Client], id: &SessionId, told: &AtomicU64, stop: &AtomicBool) -> anyhow::Result<()> {
+async fn visit(clients: &[Client], id: &SessionId, told: &AtomicU64, stop: &AtomicBool) -> anyhow::Result<History> {
+    let mut history = History::new(String::from_utf8_lossy(id.expose()));
+    record(&mut history, Operation::Save(1), Outcome::Done, now_ms())?;
     let mut seen = clients[NA].token(id).context("whoever created it has a token")?;
     for client in clients.iter().cycle().skip(1) {
         if stop.load(Ordering::Relaxed) {
             break;
         }
         client.resume(id, seen);
-        let session = client.get(id).await?.context("a session that is visited is gone")?;
-        let before = told.load(Ordering::Relaxed);
-        ensure!(visits(&session) == before, "{before} visits were acknowledged, {} are found", visits(&session));
-        let next = before + 1;
+        let session = read(client, id, &mut history).await?;
+        let (next, sent_ms) = (history.version() + 1, now_ms());
         match client.put(id, Put::new().field("visits", next.to_string()).if_version(session.version)).await {
-            Ok(_) => told.store(next, Ordering::Relaxed),
+            Ok(_) => {
+                record(&mut history, Operation::Update(next), Outcome::Done, sent_ms)?;
+                told.store(next, Ordering::Relaxed);
+            }
             // It has got another home since it was read, and with that another version.
             Err(Error::Conflict { .. }) => {}
             Err(error) => return Err(error.into()),
@@ -115,7 +117,19 @@ async fn visit(clients: &[Client], id: &SessionId, told: &AtomicU64, stop: &Atom
         seen = client.token(id).context("whoever wrote it has a token")?;
         tokio::time::sleep(READING_TIME.mul_f64(rand::random())).await;
     }
-    Ok(())
+    Ok(history)
+}
+
+async fn read(client: &Client, id: &SessionId, history: &mut History) -> anyhow::Result<Session> {
+    let (sent_ms, session) = (now_ms(), client.get(id).await?);
+    let outcome = session.as_ref().map(visits).map_or(Outcome::Missing, Outcome::Found);
+    record(history, Operation::Read, outcome, sent_ms)?;
+    session.context("the session is missing")
+}
+
+fn record(history: &mut History, operation: Operation, outcome: Outcome, sent_ms: u64) -> anyhow::Result<()> {
+    let verdict = history.record(Event { operation, outcome, sent_ms, ended_ms: now_ms() });
+    verdict.map_err(|violation| anyhow::anyhow!("{violation:?}; {history}"))
 }
 
 /// Drains the region, and waits until no home is left in it and every session was visited since.

@@ -1,9 +1,11 @@
 //! Mishaps with a PostgreSQL.
 
 use super::Stage;
-use crate::visitors::{LogoutWay, Visitors};
 use anyhow::ensure;
-use sojourn_test_kit::client::resp::Reply;
+use sojourn_test_kit::{
+    client::resp::Reply,
+    workload::{LogoutWay, Workload},
+};
 
 pub fn forgets_and_refuses(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     stage.store.sql("ALTER TABLE session ALTER sess TYPE jsonb")?;
@@ -57,7 +59,7 @@ pub fn other_frameworks(stage: &mut Stage<'_>) -> anyhow::Result<()> {
 pub fn pooled(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     let (_pooler, url) = stage.store.pooler()?;
     stage.says(&format!("migrate start default --url {url}"), "phase 1 of 5")?;
-    let visitors = Visitors::start(0..8, stage.region.nodes(), &[LogoutWay::Del])?;
+    let visitors = Workload::start(0..8, stage.region.nodes(), &[LogoutWay::Del])?;
     for (from, to) in [(1, 4), (4, 1)] {
         visitors.go_on()?;
         stage.go(from, to)?;

@@ -1,11 +1,13 @@
-//! What may be missing, and what is: answers of regions beside what clients were told.
+//! Compares the writes that the checker finds missing with the reported data-loss window and the conflict log.
 
-use super::{
-    Kind,
-    told::{Told, Write},
-};
+use super::{Kind, load::home};
 use sojourn_admin::api::{Conflict, Cut, Orphans, RegionStatus};
 use sojourn_core::{ShardId, Slot, SlotTable, Stamp};
+use sojourn_test_kit::{
+    checker::missing_writes,
+    history::{Event, History, Operation},
+    workload::version_of,
+};
 use std::collections::BTreeMap;
 
 /// What the world reports as cut.
@@ -36,11 +38,11 @@ impl Reported {
         }
     }
 
-    fn shard(&self, told: &Told) -> ShardId {
+    fn shard(&self, told: &History) -> ShardId {
         self.slots.shard(Slot::of(told.id.as_bytes()))
     }
 
-    fn since_ms(&self, told: &Told) -> Stamp {
+    fn since_ms(&self, told: &History) -> Stamp {
         self.since_ms.get(&self.shard(told)).copied().unwrap_or_default()
     }
 
@@ -49,15 +51,17 @@ impl Reported {
     }
 
     /// Whether the lost region has certainly done this after all that others have heard of the session's shard.
-    fn is_after(&self, told: &Told, write: &Write) -> bool {
-        let done = write.acknowledged_ms.is_some_and(|at| at <= self.killed_ms);
-        told.home == self.lost && done && write.sent_ms > self.since_ms(told)
+    fn is_after(&self, told: &History, write: &Event) -> bool {
+        // A retry changes nothing if the first attempt was applied.
+        let first = told.writes().find(|attempt| attempt.operation == write.operation).unwrap_or(write);
+        let done = write.acknowledged_ms().is_some_and(|at| at <= self.killed_ms);
+        home(told) == Some(self.lost) && done && first.sent_ms > self.since_ms(told)
     }
 
     /// Whether it may have. Then the write is among those that may be missing.
-    fn may_be_after(&self, told: &Told, write: &Write) -> bool {
-        let is_late = write.acknowledged_ms.is_none_or(|at| at >= self.since_ms(told));
-        told.home == self.lost && write.sent_ms <= self.killed_ms && is_late
+    fn may_be_after(&self, told: &History, write: &Event) -> bool {
+        let is_late = write.acknowledged_ms().is_none_or(|at| at >= self.since_ms(told));
+        home(told) == Some(self.lost) && write.sent_ms <= self.killed_ms && is_late
     }
 }
 
@@ -72,55 +76,46 @@ pub(super) struct Missing {
     pub revived: u64,
     /// The longest time that is reported as cut.
     pub reported_ms: u64,
-    /// The last of the missing numbers of each session.
-    pub numbers: BTreeMap<String, u64>,
-    /// The first of those that no report covers, in words.
+    /// Sessions that lack a write.
+    pub sessions: u64,
+    /// One of those that no report covers, in words.
     pub example: Option<String>,
 }
 
-/// What is missing of `found`: the number that was written last to each session, or 0.
-pub(super) fn missing(told: &[Told], found: &[u64], reported: &Reported) -> Missing {
+/// Each session with the acknowledged writes that `found` lacks, newest first; `None` for a value that nobody wrote.
+fn checked<'a>(
+    told: &'a [History],
+    found: &'a [Option<u64>],
+) -> impl Iterator<Item = (&'a History, Option<Vec<&'a Event>>)> {
+    // A logout that may have been applied erases earlier writes without a conflict log entry.
+    let decided = told.iter().zip(found).filter(|(told, _)| !told.is_logging_out());
+    decided.map(|(told, found)| (told, missing_writes(told, *found)))
+}
+
+/// What is missing of `found`, the version of each session.
+pub(super) fn missing(told: &[History], found: &[Option<u64>], reported: &Reported) -> Missing {
     let mut missing = Missing { reported_ms: reported.longest_ms, ..Missing::default() };
-    for (told, found) in told.iter().zip(found) {
-        let covers = |write: &Write| reported.may_be_after(told, write);
-        if let Some(end) = told.end.filter(|end| end.acknowledged_ms.is_some()) {
-            match (*found > 0, covers(&end)) {
-                (false, _) => {}
-                (true, false) => missing.revived += 1,
-                (true, true) => {
-                    missing.count += 1;
-                    missing.numbers.insert(told.id.clone(), end.number);
+    for (told, writes) in checked(told, found) {
+        let Some(writes) = writes else {
+            (missing.count, missing.uncovered) = (missing.count + 1, missing.uncovered + 1);
+            missing.example = Some(format!("a value that nobody wrote; {told}"));
+            continue;
+        };
+        missing.sessions += u64::from(!writes.is_empty());
+        for write in writes {
+            missing.count += 1;
+            match (reported.may_be_after(told, write), write.operation) {
+                (true, _) => {}
+                (false, Operation::Delete) => missing.revived += 1,
+                (false, _) => {
+                    let (since_ms, killed_ms) = (reported.since_ms(told), reported.killed_ms);
+                    missing.uncovered += 1;
+                    missing.example = Some(format!("{} lacks {write:?}, outside {since_ms}..{killed_ms}", told.id));
                 }
             }
-            continue;
-        }
-        // What may have been destroyed says nothing about what was written before.
-        let lacks = told.writes.iter().filter(|write| told.end.is_none() && write.number > *found);
-        for write in lacks.filter(|write| write.acknowledged_ms.is_some()) {
-            missing.count += 1;
-            if !covers(write) {
-                missing.uncovered += 1;
-                missing.example.get_or_insert_with(|| uncovered(told, write, *found, reported));
-            }
-            missing.numbers.insert(told.id.clone(), write.number);
         }
     }
     missing
-}
-
-/// A write that is missing although no report says so.
-fn uncovered(told: &Told, write: &Write, found: u64, reported: &Reported) -> String {
-    format!(
-        "{} of region {} and shard {} has {found}, not {}, which was sent {} ms after the kill and acknowledged at {:?}; \
-         cut at {}",
-        told.id,
-        told.home,
-        reported.shard(told).0,
-        write.number,
-        reported.after_kill_ms(write.sent_ms),
-        write.acknowledged_ms.map(|at| reported.after_kill_ms(at)),
-        reported.after_kill_ms(reported.since_ms(told))
-    )
 }
 
 /// What is wrong once the region is back.
@@ -139,21 +134,15 @@ impl std::ops::AddAssign for After {
     }
 }
 
-/// What is wrong with `found`. `before` was missing while the region was lost.
-pub(super) fn after(
-    told: &[Told],
-    found: &[u64],
-    before: &BTreeMap<String, u64>,
-    journal: &BTreeMap<String, u64>,
-) -> After {
+/// What is wrong with `found`.
+pub(super) fn after(told: &[History], found: &[Option<u64>], journal: &BTreeMap<String, u64>) -> After {
     let mut after = After::default();
-    for (told, found) in told.iter().zip(found) {
-        if told.is_destroyed() {
-            after.revived += u64::from(*found > 0);
-        } else if told.end.is_none() {
-            let wanted = told.acknowledged().max(before.get(&told.id).copied().unwrap_or_default());
-            let noted = journal.get(&told.id).copied().unwrap_or_default();
-            after.missing += u64::from(wanted > *found && wanted > noted);
+    for (told, writes) in checked(told, found) {
+        match writes.as_deref() {
+            Some([]) => {}
+            Some([last, ..]) if last.operation == Operation::Delete => after.revived += 1,
+            Some([last, ..]) => after.missing += u64::from(last.operation.version() > journal.get(&told.id).copied()),
+            None => after.missing += 1,
         }
     }
     after
@@ -165,7 +154,7 @@ pub(super) fn journaled(conflicts: &[Conflict], kind: Kind) -> BTreeMap<String, 
     // Where writes waited for another region, none that was acknowledged may have gone apart.
     for conflict in conflicts.iter().filter(|_| kind == Kind::Cut) {
         let value = conflict.mine.fields.as_ref().and_then(|fields| fields.get(""));
-        let number = value.and_then(|value| value.parse::<u64>().ok()).unwrap_or_default();
+        let number = value.and_then(|value| version_of(value)).unwrap_or_default();
         let last: &mut u64 = journal.entry(conflict.session.clone()).or_default();
         *last = number.max(*last);
     }
@@ -174,24 +163,24 @@ pub(super) fn journaled(conflicts: &[Conflict], kind: Kind) -> BTreeMap<String, 
 
 /// Why the counts of a return cannot be right, if they cannot: `entries` lie in the journal.
 pub(super) fn wrong_counts(
-    told: &[Told],
+    told: &[History],
     missing: &Missing,
     reported: &Reported,
     orphans: &Orphans,
     entries: &[Conflict],
 ) -> Option<String> {
     let certain = told.iter().filter_map(|told| {
-        let write = told.all().find(|write| reported.is_after(told, write))?;
+        let write = told.writes().find(|write| reported.is_after(told, write))?;
         let [sent_ms, cut_ms] = [write.sent_ms, reported.since_ms(told)].map(|at| reported.after_kill_ms(at));
         Some(format!("{} at {sent_ms} ms of {cut_ms}", told.id))
     });
     let certain: Vec<String> = certain.collect();
-    let possible = told.iter().filter(|told| told.all().any(|write| reported.may_be_after(told, write)));
+    let possible = told.iter().filter(|told| told.writes().any(|write| reported.may_be_after(told, write)));
     let (least, most) = (certain.len() as u64, possible.count() as u64);
     let Orphans { already_applied, merged, fast_forwarded, journaled } = *orphans;
     let settled = merged + fast_forwarded + journaled;
     let total = settled + already_applied;
-    let unheard = missing.numbers.len() as u64;
+    let unheard = missing.sessions;
     if !(least..=most).contains(&total) {
         let certain = certain.join(", ");
         Some(format!("{total} sessions were counted of {least} to {most} that were written after the cut: {certain}"))
@@ -209,15 +198,24 @@ pub(super) fn wrong_counts(
 mod tests {
     use super::*;
     use sojourn_admin::api::Side;
+    use sojourn_test_kit::history::Outcome;
 
     const LOST: usize = 0;
 
-    fn write(number: u64, sent_ms: Stamp, acknowledged_ms: Option<Stamp>) -> Write {
-        Write { number, sent_ms, acknowledged_ms }
+    fn write(version: u64, sent_ms: Stamp, acknowledged_ms: Option<Stamp>) -> Event {
+        let outcome = acknowledged_ms.map_or(Outcome::Unknown(String::new()), |_| Outcome::Done);
+        Event { operation: Operation::Save(version), outcome, sent_ms, ended_ms: acknowledged_ms.unwrap_or(sent_ms) }
     }
 
-    fn session(home: usize, writes: &[Write], end: Option<Write>) -> Told {
-        Told { id: format!("sess:{home}"), home, writes: writes.to_vec(), end }
+    fn session(home: usize, writes: &[Event], end: Option<Event>) -> History {
+        let mut history = History::new(format!("sess:{home}"));
+        let end = end.map(|end| Event { operation: Operation::Delete, ..end });
+        writes.iter().cloned().chain(end).for_each(|event| history.record(event).expect("valid"));
+        history
+    }
+
+    fn version(found: u64) -> Option<u64> {
+        (found > 0).then_some(found)
     }
 
     /// All shards were heard of until 100, and killed at 200.
@@ -234,8 +232,8 @@ mod tests {
         Conflict { at: 3, namespace, session, home, epoch: 2, kept, differs: Vec::new(), mine, theirs: None }
     }
 
-    fn judged(told: Told, found: u64) -> Missing {
-        missing(&[told], &[found], &reported())
+    fn judged(told: History, found: u64) -> Missing {
+        missing(&[told], &[version(found)], &reported())
     }
 
     #[test]
@@ -260,16 +258,15 @@ mod tests {
         let unheard = judged(ended(150), 1);
         assert_eq!((unheard.revived, unheard.count), (0, 1));
         assert_eq!(judged(ended(300), 1).revived, 1, "destroyed where it lives");
-        let after = |found| after(&[ended(150)], &[found], &BTreeMap::new(), &BTreeMap::new()).revived;
+        let after = |found| after(&[ended(150)], &[version(found)], &BTreeMap::new()).revived;
         assert_eq!((after(0), after(1)), (0, 1));
     }
 
     #[test]
     fn once_back_what_was_missing_is_current_or_noted() {
-        let told = [session(LOST, &[write(4, 150, Some(170))], None)];
-        let before = BTreeMap::from([("sess:0".to_owned(), 7)]);
+        let told = [session(LOST, &[3, 4, 7].map(|version| write(version, 150, Some(170))), None)];
         let journal = |number| BTreeMap::from([("sess:0".to_owned(), number)]);
-        let missing = |found, noted| after(&told, &[found], &before, &journal(noted)).missing;
+        let missing = |found, noted| after(&told, &[version(found)], &journal(noted)).missing;
         assert_eq!((missing(7, 0), missing(4, 7), missing(4, 0), missing(3, 6)), (0, 0, 1, 1));
     }
 

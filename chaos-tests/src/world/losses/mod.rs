@@ -12,7 +12,6 @@ mod judge;
 mod load;
 pub(crate) mod operator;
 mod script;
-mod told;
 
 use super::{Plan, Row};
 use anyhow::Context;

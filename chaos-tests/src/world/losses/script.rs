@@ -3,9 +3,8 @@
 use super::{
     Kind,
     judge::{self, After, Missing, Reported},
-    load::{Load, Place},
+    load::Load,
     operator::Operator,
-    told::{Told, now_ms},
 };
 use crate::{
     load::runtime,
@@ -16,7 +15,9 @@ use sojourn_admin::api::{Conflict, Orphans};
 use sojourn_core::SlotTable;
 use sojourn_test_kit::{
     cluster::{Cluster, Region, Spec},
+    history::{History, now_ms},
     wait_until,
+    workload::version_of,
 };
 use std::{
     collections::BTreeMap,
@@ -61,7 +62,7 @@ pub(super) fn lose(plan: &Plan, world: &mut Cluster, kind: Kind, round: usize) -
     let operator = Operator::at(&world.regions()[(lost + 1) % world.regions().len()], &world.regions()[lost]);
     operator.until_serving()?;
 
-    let load = Load::begin(Place { regions: world.resp_addresses(), lost, name: format!("loss{round}") })?;
+    let load = Load::begin(world, lost, format!("loss{round}"))?;
     sleep(plan.warm_up);
     load.wait_written()?;
     load.lose();
@@ -105,22 +106,22 @@ pub(super) fn lose(plan: &Plan, world: &mut Cluster, kind: Kind, round: usize) -
     let journal = judge::journaled(&conflicts, kind);
     let mut after = After::default();
     for found in look(world, &told, |_| true)? {
-        after += judge::after(&told, &found, &missing.numbers, &journal);
+        after += judge::after(&told, &found, &journal);
     }
     let wrong_counts = judge::wrong_counts(&told, &missing, &reported, &orphans, &conflicts);
 
-    let load = Load::begin(Place { regions: world.resp_addresses(), lost, name: format!("back{round}") })?;
+    let load = Load::begin(world, lost, format!("back{round}"))?;
     operator.fail_back()?;
     load.wait_written()?;
     let told_since = load.end()?;
     for (told, journal) in [(&told, &journal), (&told_since, &BTreeMap::new())] {
         for found in look(world, told, |_| true)? {
-            after += judge::after(told, &found, &missing.numbers, journal);
+            after += judge::after(told, &found, journal);
         }
     }
     let all = || told.iter().chain(&told_since);
-    let acknowledged = all().flat_map(Told::all).filter(|write| write.acknowledged_ms.is_some()).count() as u64;
-    let destroyed = all().filter(|told| told.is_destroyed()).count() as u64;
+    let acknowledged = all().flat_map(History::writes).filter(|write| write.acknowledged_ms().is_some()).count() as u64;
+    let destroyed = all().filter(|told| told.is_logged_out()).count() as u64;
     Ok(Loss { acknowledged, destroyed, acting_s, settled_s, missing, after, orphans, wrong_counts })
 }
 
@@ -136,13 +137,13 @@ fn conflicts(operator: &Operator, round: usize, counted: u64) -> Vec<Conflict> {
     entries
 }
 
-/// What each of some regions finds of all sessions: the number that was written last; 0 for none.
-fn look(world: &Cluster, told: &[Told], asked: impl Fn(usize) -> bool) -> anyhow::Result<Vec<Vec<u64>>> {
+/// What each of some regions finds of all sessions: their versions.
+fn look(world: &Cluster, told: &[History], asked: impl Fn(usize) -> bool) -> anyhow::Result<Vec<Vec<Option<u64>>>> {
     let runtime = runtime()?;
     let ids: Vec<String> = told.iter().map(|told| told.id.clone()).collect();
-    let numbers = |region: &Region| -> anyhow::Result<Vec<u64>> {
+    let numbers = |region: &Region| -> anyhow::Result<Vec<Option<u64>>> {
         let found = runtime.block_on(get_all(region.first().resp, &ids, AT_ONCE))?;
-        found.into_iter().map(|value| Ok(value.as_deref().map_or(Ok(0), str::parse)?)).collect()
+        found.into_iter().map(|value| value.map(|value| version_of(&value).context(value)).transpose()).collect()
     };
     let regions = world.regions().iter().enumerate().filter(|(position, _)| asked(*position));
     regions.map(|(_, region)| numbers(region)).collect()

@@ -1,10 +1,12 @@
 //! Flipped bits, truncated files and missing files in the data directory of one node.
 
-use super::{follow_all, metric, terminate, users::User};
+use super::{follow_all, metric, terminate};
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use sojourn_test_kit::{
     cluster::{CONTINENTS, Cluster, eu, na},
+    history::{History, Operation},
     said, until, until_found,
+    workload::{Options, Step, User, Workload},
 };
 use std::{
     collections::BTreeMap,
@@ -12,11 +14,6 @@ use std::{
     fs::{self, OpenOptions},
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
-    sync::{
-        Mutex,
-        atomic::{AtomicBool, Ordering},
-    },
-    thread,
     time::Duration,
 };
 
@@ -156,55 +153,67 @@ fn damage(data_dir: &Path, rng: &mut StdRng) -> Option<String> {
 
 fn corrupt_under_load(rounds: u64, seed: u64) {
     let world = crate::spec("na", 3).set("limits.memory_bytes_max", SMALL_CACHE).dev();
-    let users = [1, 2].map(|name| Mutex::new(User::new(name, Vec::from_iter((0..3).map(|node| world.at(na(node)))))));
-    let (is_over, mut rng, mut rebuilds) = (AtomicBool::new(false), StdRng::seed_from_u64(seed), 0);
-    thread::scope(|scope| {
-        let _ends_the_load = Finally(&is_over);
-        for user in &users {
-            scope.spawn(|| {
-                while !is_over.load(Ordering::Relaxed) {
-                    user.lock().expect("no wrong answer").step();
-                    thread::sleep(Duration::from_millis(5));
-                }
-            });
-        }
-        for round in 1..=rounds {
-            let node = rng.random_range(0..3);
-            let (name, way) = (format!("na-{node}"), *["running", "killed", "stopped"].choose(&mut rng).expect("one"));
-            let rebuilt_before = fs::read(world.data_dir.join(&name).join("last-rebuild.json")).ok();
-            match way {
-                "killed" => drop(world.dev(&["kill", &name]).done()),
-                "stopped" => terminate(&world, node),
-                _ => {}
-            }
-            let what = (0..).find_map(|_| damage(&world.data_dir.join(&name), &mut rng)).expect("a file");
-            eprintln!("round {round}: {name} {way}: {what}");
-            if way == "running" {
-                users.iter().for_each(|user| user.lock().expect("no wrong answer").check_all());
-                // It may be restarting by itself.
-                let _killed = world.dev(&["kill", &name]);
-            }
-            world.dev(&["start", &name]).done();
-            let_serve(&world, node);
-            users.iter().for_each(|user| user.lock().expect("no wrong answer").check_all());
-            rebuilds +=
-                u64::from(fs::read(world.data_dir.join(&name).join("last-rebuild.json")).ok() != rebuilt_before);
-        }
+    let users = [1, 2].map(|number| {
+        let options = Options { has_payloads: true, lifetime: Duration::from_secs(86_400), ..Options::default() };
+        let mut user = User::new(number, world.regions()[0].nodes(), options);
+        user.sessions.extend((0..300).map(|session| History::new(format!("sess:{number}:{session}"))));
+        user
     });
+    let mut workload = Workload::run(users, random_request).expect("started");
+    let (mut rng, mut rebuilds) = (StdRng::seed_from_u64(seed), 0);
+    for round in 1..=rounds {
+        let node = rng.random_range(0..3);
+        let (name, way) = (format!("na-{node}"), *["running", "killed", "stopped"].choose(&mut rng).expect("one"));
+        let rebuilt_before = fs::read(world.data_dir.join(&name).join("last-rebuild.json")).ok();
+        match way {
+            "killed" => drop(world.dev(&["kill", &name]).done()),
+            "stopped" => terminate(&world, node),
+            _ => {}
+        }
+        let what = (0..).find_map(|_| damage(&world.data_dir.join(&name), &mut rng)).expect("a file");
+        eprintln!("round {round}: {name} {way}: {what}");
+        if way == "running" {
+            check_all(&mut workload);
+            // It may be restarting by itself.
+            let _killed = world.dev(&["kill", &name]);
+        }
+        world.dev(&["start", &name]).done();
+        let_serve(&world, node);
+        check_all(&mut workload);
+        rebuilds += u64::from(fs::read(world.data_dir.join(&name).join("last-rebuild.json")).ok() != rebuilt_before);
+    }
+    workload.finish().expect("no wrong reply");
     let backup = world.data_dir.join("backup");
     said(crate::sojourn().arg("backup").arg(backup).args(["--node", &world.at(2)])).done();
-    let acknowledged: u64 = users.iter().map(|user| user.lock().expect("no wrong answer").acknowledged).sum();
+    let acknowledged = workload.take_counts().visits;
     eprintln!("{rounds} corruptions, {rebuilds} rebuilds, {acknowledged} acknowledged writes");
     assert!(rebuilds > 0 && acknowledged > rounds);
 }
 
-/// Sets its flag however the scope ends.
-struct Finally<'a>(&'a AtomicBool);
-
-impl Drop for Finally<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
+fn random_request(user: &mut User) -> Step {
+    if rand::random_ratio(1, 50) {
+        user.roam();
     }
+    let session = rand::random_range(0..user.sessions.len());
+    match rand::random_range(0..10) {
+        0..4 => user.send(session, Operation::Read),
+        4 => user.send(session, Operation::Delete),
+        _ => user.save(session),
+    }
+}
+
+/// Interrupts the workload to read every session.
+fn check_all(workload: &mut Workload) {
+    let mut users = workload.finish().expect("no wrong reply");
+    for user in &mut users {
+        for session in 0..user.sessions.len() {
+            if session % 50 == 0 {
+                user.roam();
+            }
+            user.complete(session, Operation::Read).expect("no wrong reply");
+        }
+    }
+    *workload = Workload::run(users, random_request).expect("started");
 }
 
 #[test]

@@ -7,7 +7,6 @@ mod panics;
 mod replacement;
 mod restore;
 mod stopping;
-mod users;
 
 use rustix::process::{Pid, Signal, kill_process};
 use sojourn_gateway::health::Figures;
