@@ -154,6 +154,7 @@ pub fn migrate(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Report
                 Fault::OldStore => {
                     store.kill()?;
                     visitors.pause(next < 4);
+                    std::thread::sleep(Duration::from_secs(1));
                     store.start_again()?;
                     visitors.pause(false);
                 }

@@ -83,6 +83,8 @@ impl Figure {
 pub struct Plan {
     /// What.
     pub figures: Vec<Figure>,
+    /// Nodes per region.
+    pub nodes: usize,
     /// How long what goes from one region to another takes.
     pub delay: Duration,
     /// Writes a second in each region under which lag is measured, one after the other.
@@ -124,6 +126,7 @@ impl Plan {
     pub fn full(place: PathBuf) -> Self {
         Self {
             figures: Figure::ALL.to_vec(),
+            nodes: 3,
             delay: Duration::from_millis(80),
             lag_writes_per_s: vec![400.0, 1_000.0, 2_000.0],
             operations_per_s: 1_000.0,
@@ -185,7 +188,7 @@ impl Plan {
 
     /// Starts the world that is measured, with further settings of its nodes.
     pub(super) fn start(&self, settings: Vec<(&'static str, String)>) -> anyhow::Result<Cluster> {
-        let region = Spec { place: self.place.clone(), settings, ..Spec::default() };
+        let region = Spec { nodes: self.nodes, place: self.place.clone(), settings, ..Spec::default() };
         let world = Cluster::start(&region.in_three_regions(self.delay))?;
         self.wait_settled(world.regions())?;
         Ok(world)

@@ -10,10 +10,10 @@ use sojourn_core::Slot;
 use sojourn_test_kit::{
     client::{
         admin,
-        resp::{Reply, said},
+        resp::{self, Reply, said},
         transient::{is_unavailable, retry},
     },
-    cluster::{self, Cluster, Region, Spec},
+    cluster::{self, Cluster, Node, Region, Spec},
     history::{Event, History, Operation, Outcome, now_ms},
     until_done, wait_until,
 };
@@ -197,15 +197,12 @@ fn foreseen(world: &Cluster, all: u64) -> anyhow::Result<()> {
 
 fn what_was_idle_or_ended_is_so(world: &Cluster) -> anyhow::Result<()> {
     for region in world.regions() {
-        let mut client = region.nodes()[2].connect()?;
-        for number in 0..IDLE {
-            let read = client.until_answered(&[b"GET", format!("idle:{number}").as_bytes()])?;
-            ensure!(read == Reply::BulkString(number.to_string().into_bytes()), "idle:{number} reads {read:?}");
-        }
-        for number in 0..DOOMED {
-            let read = client.until_answered(&[b"GET", format!("doomed:{number}").as_bytes()])?;
-            ensure!(read == Reply::Nil, "doomed:{number} lives in {}: {read:?}", region.name());
-        }
+        in_parallel(&region.nodes()[2], IDLE, |client, number| {
+            let read = client.get(&format!("idle:{number}"))?;
+            ensure!(read == Some(number.to_string()), "idle:{number} reads {read:?}");
+            Ok(())
+        })?;
+        world.all(region.nodes()[2].resp.port() - world.base_port, DOOMED, "GET doomed:{}", "$-1");
     }
     until_done("its state", DRAINED_MAX, || {
         let status = na(&world.regions()[1])?;
@@ -224,8 +221,7 @@ fn nothing_idle_is_left_in_it(world: &mut Cluster) -> anyhow::Result<()> {
     // Others may look for a leader, but nobody may need the one that is gone.
     let of_na = format!("region {NA} ");
     for region in &world.regions()[1..] {
-        let mut client = region.nodes()[0].connect()?;
-        for number in 0..IDLE {
+        in_parallel(region.first(), IDLE, |client, number| {
             let id = format!("idle:{number}");
             let mut written = Ok(Reply::Nil);
             wait_until("whoever leads the session", DRAINED_MAX, || {
@@ -234,7 +230,25 @@ fn nothing_idle_is_left_in_it(world: &mut Cluster) -> anyhow::Result<()> {
             })?;
             let written = written?;
             ensure!(written == Reply::Okay, "{id} in {}: {written:?}", region.name());
-        }
+            Ok(())
+        })?;
     }
     Ok(())
+}
+
+/// Checks `count` sessions over several connections, since most requests wait for another region.
+fn in_parallel(
+    node: &Node,
+    count: usize,
+    check: impl Fn(&mut resp::Client, usize) -> anyhow::Result<()> + Sync,
+) -> anyhow::Result<()> {
+    const CONNECTIONS: usize = 16;
+    let share = &|first: usize| {
+        let mut client = node.connect()?;
+        (first..count).step_by(CONNECTIONS).try_for_each(|number| check(&mut client, number))
+    };
+    std::thread::scope(|scope| {
+        let threads = Vec::from_iter((0..CONNECTIONS).map(|first| scope.spawn(move || share(first))));
+        threads.into_iter().try_for_each(|thread| thread.join().expect("no panic"))
+    })
 }

@@ -4,9 +4,9 @@
 use anyhow::{Context, ensure};
 use sojourn_chaos_tests::world::{Figure, Plan, Row, measure};
 
-/// Measures one figure with a single loss; its rows.
-fn lose(figure: Figure) -> anyhow::Result<Vec<Row>> {
-    let plan = Plan { figures: vec![figure], ..Plan::smoke(std::env::temp_dir()) };
+/// Measures one figure with a single loss of a region of so many nodes; its rows.
+fn lose(figure: Figure, nodes: usize) -> anyhow::Result<Vec<Row>> {
+    let plan = Plan { figures: vec![figure], nodes, ..Plan::smoke(std::env::temp_dir()) };
     Ok(measure(&plan, &mut |_| {})?.rows)
 }
 
@@ -17,7 +17,7 @@ fn row<'a>(rows: &'a [Row], what: &str) -> anyhow::Result<&'a Row> {
 #[test]
 fn what_waited_for_another_region_is_there_when_its_own_is_lost_and_when_it_is_back() -> anyhow::Result<()> {
     let _alone = crate::alone();
-    let rows = lose(Figure::Geo)?;
+    let rows = lose(Figure::Geo, 1)?;
     for what in ["acknowledged writes lost", "destroyed sessions that came back"] {
         assert_eq!(row(&rows, what)?.value, Some(0.0), "{rows:#?}");
     }
@@ -27,7 +27,7 @@ fn what_waited_for_another_region_is_there_when_its_own_is_lost_and_when_it_is_b
 #[test]
 fn what_is_missing_of_a_lost_region_is_reported_and_settled_when_it_is_back() -> anyhow::Result<()> {
     let _alone = crate::alone();
-    let rows = lose(Figure::Cut)?;
+    let rows = lose(Figure::Cut, 3)?;
     let nothing = [
         "acknowledged writes missing",
         "losses after whose return",

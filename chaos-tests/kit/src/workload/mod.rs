@@ -135,7 +135,6 @@ impl Workload {
     /// Whether nothing can be answered at present: then users try once in a while only.
     pub fn pause(&self, waits: bool) {
         self.signals.waits.store(waits, Ordering::Relaxed);
-        thread::sleep(Duration::from_secs(1));
     }
 
     /// The errors of all requests that failed right after another one, and what ended the visits, each once.
