@@ -207,7 +207,7 @@ fn check_all(workload: &mut Workload) {
     let mut users = workload.finish().expect("no wrong reply");
     for user in &mut users {
         for session in 0..user.sessions.len() {
-            if session % 50 == 0 {
+            if session.is_multiple_of(50) {
                 user.roam();
             }
             user.complete(session, Operation::Read).expect("no wrong reply");
