@@ -19,6 +19,9 @@ use sojourn_storage::{
 use std::{io, path::Path, sync::Arc, time::Duration};
 use tokio::sync::mpsc;
 
+/// Where a node keeps its write-ahead log.
+pub const LOG_DIRECTORY: &str = "/data/log";
+
 /// A process ended by itself: which machine's, and which of its lives.
 pub type Death = (usize, u64);
 
@@ -76,7 +79,7 @@ pub(super) async fn open(parts: Parts) -> Result<(RegionNode, Option<Joined>), N
         segment_bytes: 256 << 10,
         cache_bytes_max: 32 << 10,
         log_bytes_max: 8 << 20,
-        ..LogOptions::new("/data/log")
+        ..LogOptions::new(LOG_DIRECTORY)
     };
     let dying = life.clone();
     let on_fatal = Arc::new(move |_| {

@@ -4,65 +4,74 @@ use super::scene::{
     self,
     Stage::{self, Areas, Losses, Region, World},
 };
-use sojourn_core::Bug;
+use Search::{Quick, Slow};
+use sojourn_core::{Bug, policy::Consistency};
 
-/// Each with its name, where it is planted, and the seed that is pinned for it. First those that everyday faults bring out, then those
-/// that have a scene.
-pub const BUGS: [(&str, Stage, u64, Bug); 54] = [
-    ("acknowledge-before-sync", Region, 19, Bug::AcknowledgeBeforeSync),
-    ("go-on-after-failed-sync", Region, 3, Bug::GoOnAfterFailedSync),
-    ("keep-torn-tail", Region, 57, Bug::KeepTornTail),
-    ("applied-apart-from-data", Region, 42, Bug::AppliedApartFromData),
-    ("update-creates", Region, 2, Bug::UpdateCreates),
-    ("expiry-by-local-clock", Region, 2, Bug::ExpiryByLocalClock),
-    ("read-without-read-index", Region, 5, Bug::ReadWithoutReadIndex),
-    ("forget-requests-at-snapshot", Region, 8, Bug::ForgetRequestsAtSnapshot),
-    ("purge-ahead-of-engine", Region, 31, Bug::PurgeAheadOfEngine),
-    ("touch-past-absolute", Region, 1, Bug::TouchPastAbsolute),
-    ("rename-keeps-both", Region, 1, Bug::RenameKeepsBoth),
-    ("rename-is-not-resumed", Region, 1, Bug::RenameIsNotResumed),
-    ("feed-denies-gaps", Region, 4, Bug::FeedDeniesGaps),
-    ("both-owners-after-adopt", Region, 16, Bug::BothOwnersAfterAdopt),
-    ("cursor-apart-from-data", World, 7, Bug::CursorApartFromData),
-    ("pieces-in-any-order", World, 54, Bug::PiecesInAnyOrder),
-    ("page-drops-beyond-its-span", World, 5, Bug::PageDropsBeyondItsSpan),
-    ("turned-slots-stand", World, 1, Bug::TurnedSlotsStand),
-    ("tombstones-by-window", World, 1, Bug::TombstonesByWindow),
-    ("raft-index-as-version", World, 1, Bug::RaftIndexAsVersion),
-    ("miss-without-asking", World, 3, Bug::MissWithoutAsking),
-    ("stale-copies-answer", World, 26, Bug::StaleCopiesAnswer),
-    ("forwarded-writes-forgotten", World, 4, Bug::ForwardedWritesForgotten),
-    ("epoch-lowered-by-travel", World, 1, Bug::EpochLoweredByTravel),
-    ("revokes-by-wall-clock", World, 4, Bug::RevokesByWallClock),
-    ("leases-are-not-recalled", World, 9, Bug::LeasesAreNotRecalled),
-    ("leases-are-not-inherited", World, 7, Bug::LeasesAreNotInherited),
-    ("reservations-are-shared", World, 10, Bug::ReservationsAreShared),
-    ("lease-from-receipt", Losses, 39, Bug::LeaseFromReceipt),
-    ("skips-old-lease", Losses, 5, Bug::SkipsOldLease),
-    ("fences-by-term-alone", Losses, 2, Bug::FencesByTermAlone),
-    ("drops-orphans", Losses, 9, Bug::DropsOrphans),
-    ("geo-opens-without-quorum", Losses, 36, Bug::GeoOpensWithoutQuorum),
-    ("clears-are-forgotten", Losses, 1, Bug::ClearsAreForgotten),
-    ("copies-go-abroad", Areas, 1, Bug::CopiesGoAbroad),
-    ("stamps-run-ahead", Region, 1, Bug::StampsRunAhead),
-    ("wrong-clock-leads", Region, 2, Bug::WrongClockLeads),
-    ("tries-outlive-suspends", Region, 1, Bug::TriesOutliveSuspends),
-    ("writes-end-grace", Region, 1, Bug::WritesEndGrace),
-    ("other-ways-revive", Region, 1, Bug::OtherWaysRevive),
-    ("destroy-misses-departures", Region, 1, Bug::DestroyMissesDepartures),
-    ("answers-share-room", Region, 8, Bug::AnswersShareRoom),
-    ("reads-confirmed-by-position", Region, 4, Bug::ReadsConfirmedByPosition),
-    ("revocations-reach-present-regions", World, 1, Bug::RevocationsReachPresentRegions),
-    ("late-pages-drop", World, 4, Bug::LatePagesDrop),
-    ("heirs-give-no-grace", Losses, 1, Bug::HeirsGiveNoGrace),
-    ("moves-without-witnesses", Losses, 2, Bug::MovesWithoutWitnesses),
-    ("no-outbox", Losses, 1, Bug::NoOutbox),
-    ("time-jumps-ahead", Region, 70, Bug::TimeJumpsAhead),
-    ("tombstones-by-deadline", World, 3, Bug::TombstonesByDeadline),
-    ("missed-failbacks-unnoticed", Losses, 1, Bug::MissedFailbacksUnnoticed),
-    ("answers-when-deposed", World, 1, Bug::AnswersWhenDeposed),
-    ("no-detours", Losses, 1, Bug::NoDetours),
-    ("failbacks-refuse", Losses, 1, Bug::FailbacksRefuse),
+/// What it takes to catch a bug. `--plant NAME --seeds 20` measures that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Search {
+    /// Most seeds expose it, in a short run.
+    Quick,
+    /// It takes several seeds, or an expensive run.
+    Slow,
+}
+
+/// Each with its name, where it is planted, and what it takes to catch it.
+pub const BUGS: [(&str, Stage, Search, Bug); 54] = [
+    ("acknowledge-before-sync", Region, Quick, Bug::AcknowledgeBeforeSync),
+    ("go-on-after-failed-sync", Region, Slow, Bug::GoOnAfterFailedSync),
+    ("keep-torn-tail", Region, Slow, Bug::KeepTornTail),
+    ("applied-apart-from-data", Region, Slow, Bug::AppliedApartFromData),
+    ("update-creates", Region, Quick, Bug::UpdateCreates),
+    ("expiry-by-local-clock", Region, Quick, Bug::ExpiryByLocalClock),
+    ("read-without-read-index", Region, Quick, Bug::ReadWithoutReadIndex),
+    ("forget-requests-at-snapshot", Region, Slow, Bug::ForgetRequestsAtSnapshot),
+    ("purge-ahead-of-engine", Region, Slow, Bug::PurgeAheadOfEngine),
+    ("touch-past-absolute", Region, Quick, Bug::TouchPastAbsolute),
+    ("rename-keeps-both", Region, Quick, Bug::RenameKeepsBoth),
+    ("rename-is-not-resumed", Region, Slow, Bug::RenameIsNotResumed),
+    ("feed-denies-gaps", Region, Quick, Bug::FeedDeniesGaps),
+    ("both-owners-after-adopt", Region, Slow, Bug::BothOwnersAfterAdopt),
+    ("cursor-apart-from-data", World, Slow, Bug::CursorApartFromData),
+    ("pieces-in-any-order", World, Slow, Bug::PiecesInAnyOrder),
+    ("page-drops-beyond-its-span", World, Slow, Bug::PageDropsBeyondItsSpan),
+    ("turned-slots-stand", World, Quick, Bug::TurnedSlotsStand),
+    ("tombstones-by-window", World, Quick, Bug::TombstonesByWindow),
+    ("raft-index-as-version", World, Quick, Bug::RaftIndexAsVersion),
+    ("miss-without-asking", World, Quick, Bug::MissWithoutAsking),
+    ("stale-copies-answer", World, Quick, Bug::StaleCopiesAnswer),
+    ("forwarded-writes-forgotten", World, Slow, Bug::ForwardedWritesForgotten),
+    ("epoch-lowered-by-travel", World, Slow, Bug::EpochLoweredByTravel),
+    ("revokes-by-wall-clock", World, Slow, Bug::RevokesByWallClock),
+    ("leases-are-not-recalled", World, Quick, Bug::LeasesAreNotRecalled),
+    ("leases-are-not-inherited", World, Quick, Bug::LeasesAreNotInherited),
+    ("reservations-are-shared", World, Slow, Bug::ReservationsAreShared),
+    ("lease-from-receipt", Losses, Slow, Bug::LeaseFromReceipt),
+    ("skips-old-lease", Losses, Slow, Bug::SkipsOldLease),
+    ("fences-by-term-alone", Losses, Slow, Bug::FencesByTermAlone),
+    ("drops-orphans", Losses, Quick, Bug::DropsOrphans),
+    ("geo-opens-without-quorum", Losses, Slow, Bug::GeoOpensWithoutQuorum),
+    ("clears-are-forgotten", Losses, Slow, Bug::ClearsAreForgotten),
+    ("copies-go-abroad", Areas, Quick, Bug::CopiesGoAbroad),
+    ("stamps-run-ahead", Region, Quick, Bug::StampsRunAhead),
+    ("wrong-clock-leads", Region, Quick, Bug::WrongClockLeads),
+    ("tries-outlive-suspends", Region, Quick, Bug::TriesOutliveSuspends),
+    ("writes-end-grace", Region, Quick, Bug::WritesEndGrace),
+    ("other-ways-revive", Region, Quick, Bug::OtherWaysRevive),
+    ("destroy-misses-departures", Region, Quick, Bug::DestroyMissesDepartures),
+    ("answers-share-room", Region, Slow, Bug::AnswersShareRoom),
+    ("reads-confirmed-by-position", Region, Quick, Bug::ReadsConfirmedByPosition),
+    ("revocations-reach-present-regions", World, Slow, Bug::RevocationsReachPresentRegions),
+    ("late-pages-drop", World, Quick, Bug::LatePagesDrop),
+    ("heirs-give-no-grace", Losses, Quick, Bug::HeirsGiveNoGrace),
+    ("moves-without-witnesses", Losses, Quick, Bug::MovesWithoutWitnesses),
+    ("no-outbox", Losses, Quick, Bug::NoOutbox),
+    ("time-jumps-ahead", Region, Slow, Bug::TimeJumpsAhead),
+    ("tombstones-by-deadline", World, Quick, Bug::TombstonesByDeadline),
+    ("missed-failbacks-unnoticed", Losses, Quick, Bug::MissedFailbacksUnnoticed),
+    ("answers-when-deposed", World, Quick, Bug::AnswersWhenDeposed),
+    ("no-detours", Losses, Slow, Bug::NoDetours),
+    ("failbacks-refuse", Losses, Slow, Bug::FailbacksRefuse),
 ];
 
 /// Whether the bug called `name` needs regions that are lost at random, and for which others act.
@@ -70,8 +79,19 @@ pub fn needs_losses(name: &str) -> bool {
     BUGS.into_iter().any(|(bug, stage, ..)| bug == name && stage == Losses) && scene::of(name).is_none()
 }
 
-/// Whether the bug called `name` shows only in a `strong` namespace.
-pub fn is_of_key_leases(name: &str) -> bool {
-    let all = [Bug::LeasesAreNotRecalled, Bug::LeasesAreNotInherited, Bug::ReservationsAreShared];
-    BUGS.into_iter().any(|(of, .., bug)| of == name && all.contains(&bug))
+/// The consistency that the bug called `name` needs, if it needs one.
+pub fn consistency(name: &str) -> Option<Consistency> {
+    let (_, stage, _, bug) = BUGS.into_iter().find(|(of, ..)| *of == name)?;
+    match bug {
+        Bug::LeasesAreNotRecalled | Bug::LeasesAreNotInherited | Bug::ReservationsAreShared => {
+            Some(Consistency::Strong)
+        }
+        // In `strong` no replica answers without a lease, and `local` allows a miss.
+        Bug::StaleCopiesAnswer | Bug::ForwardedWritesForgotten | Bug::AnswersWhenDeposed | Bug::MissWithoutAsking => {
+            Some(Consistency::Bounded)
+        }
+        // A partitioned region has to acknowledge writes, which recalls and logout confirmations would hold up.
+        _ if stage == Losses => Some(Consistency::Bounded),
+        _ => None,
+    }
 }

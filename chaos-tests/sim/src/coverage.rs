@@ -1,10 +1,14 @@
 //! What a run reached: a fault that never fired and an answer that never came prove nothing.
 
+use super::exemptions::Exemption;
 use std::collections::BTreeMap;
 
 /// How often each thing happened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Coverage(BTreeMap<String, u64>);
+pub struct Coverage {
+    events: BTreeMap<String, u64>,
+    exemptions: BTreeMap<Exemption, u64>,
+}
 
 impl Coverage {
     /// Counts one.
@@ -14,21 +18,32 @@ impl Coverage {
 
     /// Counts several.
     pub fn add(&mut self, what: impl Into<String>, times: u64) {
-        *self.0.entry(what.into()).or_default() += times;
+        *self.events.entry(what.into()).or_default() += times;
+    }
+
+    /// Counts one use of an exemption.
+    pub(crate) fn exempt(&mut self, exemption: Exemption) {
+        *self.exemptions.entry(exemption).or_default() += 1;
+    }
+
+    /// The exemptions that applied, and how often.
+    pub(crate) fn exemptions(&self) -> impl Iterator<Item = (Exemption, u64)> {
+        self.exemptions.iter().map(|(exemption, uses)| (*exemption, *uses))
     }
 
     /// Takes in what another run reached.
     pub fn merge(&mut self, other: &Self) {
-        other.0.iter().for_each(|(what, times)| self.add(what.clone(), *times));
+        other.events.iter().for_each(|(what, times)| self.add(what.clone(), *times));
+        other.exemptions().for_each(|(exemption, uses)| *self.exemptions.entry(exemption).or_default() += uses);
     }
 
     /// How often `what` happened.
     pub fn times(&self, what: &str) -> u64 {
-        self.0.get(what).copied().unwrap_or(0)
+        self.events.get(what).copied().unwrap_or(0)
     }
 
     /// Everything, in order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, u64)> {
-        self.0.iter().map(|(what, times)| (what.as_str(), *times))
+        self.events.iter().map(|(what, times)| (what.as_str(), *times))
     }
 }

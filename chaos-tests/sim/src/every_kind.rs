@@ -6,7 +6,6 @@ use super::{
     runner::{SimArgs, each, run_seeds},
 };
 use anyhow::bail;
-use sojourn_core::policy::Consistency;
 use std::time::{Duration, Instant};
 
 /// One kind of world under simulation.
@@ -16,7 +15,6 @@ pub struct Kind {
     regions: u16,
     losses: bool,
     areas: bool,
-    race: Option<Consistency>,
     migrates: bool,
     /// How many seeds, from 1 on, every change has to pass: at least as many as it takes to play the scenes.
     gate: u64,
@@ -24,53 +22,24 @@ pub struct Kind {
     release: u64,
 }
 
-const KINDS: [Kind; 13] = [
-    Kind {
-        name: "a region",
-        regions: 1,
-        losses: false,
-        areas: false,
-        race: None,
-        migrates: false,
-        gate: 100,
-        release: 20_000,
-    },
-    Kind {
-        name: "three regions",
-        regions: 3,
-        losses: false,
-        areas: false,
-        race: None,
-        migrates: false,
-        gate: 40,
-        release: 5_000,
-    },
+const KINDS: [Kind; 10] = [
+    Kind { name: "a region", regions: 1, losses: false, areas: false, migrates: false, gate: 100, release: 20_000 },
+    Kind { name: "three regions", regions: 3, losses: false, areas: false, migrates: false, gate: 56, release: 6_250 },
     Kind {
         name: "three regions, some lost",
         regions: 3,
         losses: true,
         areas: false,
-        race: None,
         migrates: false,
         gate: 130,
-        release: 2_000,
+        release: 3_000,
     },
-    Kind {
-        name: "five regions",
-        regions: 5,
-        losses: false,
-        areas: false,
-        race: None,
-        migrates: false,
-        gate: 4,
-        release: 250,
-    },
+    Kind { name: "five regions", regions: 5, losses: false, areas: false, migrates: false, gate: 4, release: 250 },
     Kind {
         name: "five regions, some lost",
         regions: 5,
         losses: true,
         areas: false,
-        race: None,
         migrates: false,
         gate: 6,
         release: 250,
@@ -80,7 +49,6 @@ const KINDS: [Kind; 13] = [
         regions: 3,
         losses: false,
         areas: true,
-        race: None,
         migrates: false,
         gate: 16,
         release: 1_000,
@@ -90,7 +58,6 @@ const KINDS: [Kind; 13] = [
         regions: 3,
         losses: true,
         areas: true,
-        race: None,
         migrates: false,
         gate: 12,
         release: 1_000,
@@ -100,7 +67,6 @@ const KINDS: [Kind; 13] = [
         regions: 5,
         losses: false,
         areas: true,
-        race: None,
         migrates: false,
         gate: 2,
         release: 250,
@@ -110,39 +76,8 @@ const KINDS: [Kind; 13] = [
         regions: 5,
         losses: true,
         areas: true,
-        race: None,
         migrates: false,
         gate: 2,
-        release: 250,
-    },
-    Kind {
-        name: "three regions, strong",
-        regions: 3,
-        losses: false,
-        areas: false,
-        race: Some(Consistency::Strong),
-        migrates: false,
-        gate: 12,
-        release: 1_000,
-    },
-    Kind {
-        name: "three regions, strong, some lost",
-        regions: 3,
-        losses: true,
-        areas: false,
-        race: Some(Consistency::Strong),
-        migrates: false,
-        gate: 12,
-        release: 1_000,
-    },
-    Kind {
-        name: "three regions, bounded races",
-        regions: 3,
-        losses: false,
-        areas: false,
-        race: Some(Consistency::Bounded),
-        migrates: false,
-        gate: 4,
         release: 250,
     },
     Kind {
@@ -150,7 +85,6 @@ const KINDS: [Kind; 13] = [
         regions: 3,
         losses: true,
         areas: false,
-        race: None,
         migrates: true,
         gate: 6,
         release: 1_000,
@@ -216,13 +150,10 @@ pub fn release(args: &SimArgs, first: u64) -> anyhow::Result<()> {
         if let Err(error) = run_seeds(&args, first, kind.release, None) {
             failed.push(format!("{}: {error}", kind.name));
         }
-        // Worlds of five regions have no bugs of their own, nor have those that lose regions in areas or have races or migrations.
-        if kind.regions < 5 && kind.race.is_none() && !kind.migrates && !(kind.areas && kind.losses) {
-            println!("-- {}: planted bugs", kind.name);
-            if let Err(error) = prove::run(&args) {
-                failed.push(format!("planted bugs of {}: {error}", kind.name));
-            }
-        }
+    }
+    println!("-- planted bugs");
+    if let Err(error) = prove::all(args, first) {
+        failed.push(format!("planted bugs: {error}"));
     }
     if failed.is_empty() { Ok(()) } else { bail!("{}", failed.join("; ")) }
 }
@@ -230,7 +161,7 @@ pub fn release(args: &SimArgs, first: u64) -> anyhow::Result<()> {
 impl Kind {
     /// The same options for worlds of this kind.
     fn of(&self, args: &SimArgs) -> SimArgs {
-        args.of_world(self.regions, self.losses, self.areas, args.seconds).with_workload(self.race, self.migrates)
+        args.of_world(self.regions, self.losses, self.areas, args.seconds).with_migration(self.migrates)
     }
 }
 
@@ -263,7 +194,8 @@ mod tests {
                 faults,
                 losses,
                 areas,
-                race: kind.race,
+                consistency: None,
+                race: None,
                 migrates: kind.migrates,
                 plant,
                 stress,

@@ -2,7 +2,7 @@
 
 use super::{
     boot::Death,
-    clock::Suspended,
+    clock::{Suspended, until},
     plan::Plan,
     seat::Seat,
     world::{End, World},
@@ -124,6 +124,14 @@ fn syncs_take(low_us: u64, high_us: u64) -> SyncDelay {
 /// Does harm for as long as the plan says.
 pub async fn run(world: Arc<World>, mut rng: StdRng) {
     let end = world.ledger.now() + world.plan.faults;
+    match world.plan.stress {
+        Some("acknowledge-before-sync" | "keep-torn-tail" | "applied-apart-from-data" | "purge-ahead-of-engine") => {
+            return black_out_under_load(&world, end, &mut rng).await;
+        }
+        // A restart excuses a jump of the time, and other elections spoil the one that is scripted.
+        Some("time-jumps-ahead" | "reads-confirmed-by-position") => return,
+        _ => {}
+    }
     while world.ledger.now() < end {
         let pause_ms_max = if world.plan.scene().is_some() { 3_000 } else { 1_500 };
         tokio::time::sleep(Duration::from_millis(rng.random_range(50..pause_ms_max))).await;
@@ -156,12 +164,9 @@ pub async fn run(world: Arc<World>, mut rng: StdRng) {
 
 /// The faults that bring out a planted bug.
 fn preferred(plan: &Plan) -> &'static [Fault] {
-    use Fault::{Blackout, ClockJump, Crash, Depose, FailedSync, Kill, PowerCut, SlowDisk, Transfer};
+    use Fault::{ClockJump, Crash, Depose, FailedSync, Kill, PowerCut, Transfer};
     match plan.stress {
-        Some("acknowledge-before-sync") => &[Blackout],
-        Some("keep-torn-tail") => &[SlowDisk, Crash, PowerCut, PowerCut],
         Some("go-on-after-failed-sync") => &[FailedSync, FailedSync, Crash, PowerCut],
-        Some("applied-apart-from-data" | "purge-ahead-of-engine") => &[SlowDisk, SlowDisk, Crash, Kill],
         Some("expiry-by-local-clock") => &[ClockJump, Crash],
         Some("read-without-read-index") => &[Depose],
         Some("both-owners-after-adopt") => &[Kill, Depose, Transfer],
@@ -245,6 +250,17 @@ async fn black_out(world: Arc<World>, lasts: Duration, mut rng: StdRng) {
         restart_all(&world, End::Power, lasts, &mut rng);
     }
     set(ordinary_syncs());
+}
+
+/// One blackout after another, each once the region serves again: an idle disk has nothing to lose.
+async fn black_out_under_load(world: &Arc<World>, end: Duration, rng: &mut StdRng) {
+    let is_over = || world.ledger.now() >= end;
+    while !is_over() {
+        until(20, || is_over() || world.shards().all(|shard| world.leader(shard).is_some())).await;
+        tokio::time::sleep(Duration::from_millis(rng.random_range(200..700))).await;
+        world.ledger.note(format_args!("FAULT {:?}", Fault::Blackout));
+        black_out(world.clone(), Duration::ZERO, StdRng::seed_from_u64(rng.random())).await;
+    }
 }
 
 fn cut(world: &Arc<World>, fault: Fault, machine: usize, rng: &mut StdRng) -> Box<dyn FnOnce(&World) + Send> {

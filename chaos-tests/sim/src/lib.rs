@@ -6,7 +6,7 @@
 //! `follower` copies it from outside, `faults` do harm, `ledger` writes down what happened, `settling` waits until all is quiet,
 //! `reference` and `oracles` judge it. What everyday faults do not bring about is played in `scenes`; `scene` says in which runs.
 //! `regions` runs several of them as one world, `seat` says which one a region is. `runner` plays many seeds, `every_kind` and `soak`
-//! those of all kinds of worlds, `prove` and `pinned` those in which one of the `bugs` is planted. Start at [`run_seed`].
+//! those of all kinds of worlds, `prove` those in which one of the `bugs` is planted. Start at [`run_seed`].
 
 mod asking;
 mod boot;
@@ -15,12 +15,12 @@ mod client;
 mod clock;
 mod coverage;
 mod every_kind;
+mod exemptions;
 mod faults;
 mod follower;
 mod ledger;
 mod operator;
 mod oracles;
-mod pinned;
 mod plan;
 mod prove;
 mod reference;
@@ -85,6 +85,15 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { plan, violations, coverage: _, trace: (hash, events), lasted } = self;
         writeln!(f, "seed {}: trace {hash:016x}, {events} events in {:.1} s", plan.seed, lasted.as_secs_f64())?;
+        if plan.regions > 1 {
+            writeln!(
+                f,
+                "  consistency {:?}, failover {:?}, scenario {:?}",
+                plan.consistency(),
+                plan.losses(),
+                plan.scene()
+            )?;
+        }
         for (number, violation) in violations.iter().enumerate() {
             // A node that does not start is tried again and again.
             if !violations[..number].contains(violation) {

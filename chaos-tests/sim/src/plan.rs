@@ -45,8 +45,10 @@ pub struct Plan {
     pub losses: bool,
     /// Whether the regions are in areas, in which sessions stay.
     pub areas: bool,
-    /// The consistency of a namespace in which Redis clients race, if there is one.
-    pub race: Option<Consistency>,
+    /// Overrides the draw of [`Self::consistency`].
+    pub consistency: Option<Consistency>,
+    /// Overrides the draw of [`Self::races`].
+    pub race: Option<bool>,
     /// Whether a namespace is migrated from another store, and back.
     pub migrates: bool,
     /// The planted bug, by name.
@@ -56,6 +58,10 @@ pub struct Plan {
     /// Whether every event is printed.
     pub print: bool,
 }
+
+/// The consistency settings by name.
+pub const CONSISTENCIES: [(&str, Consistency); 3] =
+    [("strong", Consistency::Strong), ("bounded", Consistency::Bounded), ("local", Consistency::Local)];
 
 /// See [`Plan::has_large_sessions`].
 pub const PART_BYTES: usize = 2 << 10;
@@ -68,6 +74,25 @@ impl Plan {
         seed[..8].copy_from_slice(&self.seed.to_le_bytes());
         seed[8..].iter_mut().zip(feature.bytes()).for_each(|(byte, letter)| *byte = letter);
         StdRng::from_seed(seed).random_ratio(some, all)
+    }
+
+    /// The consistency of the workloads' namespaces: `strong`, the default of new clusters, in two runs out of three.
+    pub fn consistency(&self) -> Consistency {
+        match self.consistency.or_else(|| bugs::consistency(self.stress?)) {
+            Some(forced) => forced,
+            None if self.draws("strong", 2, 3) => Consistency::Strong,
+            None if self.draws("bounded", 1, 2) => Consistency::Bounded,
+            None => Consistency::Local,
+        }
+    }
+
+    /// Whether Redis clients of all regions race on the keys of a namespace of their own.
+    pub fn races(&self) -> bool {
+        // `local` promises no order for new keys, and the model knows neither expiry nor changes of residency.
+        let is_checkable =
+            self.consistency() != Consistency::Local && !self.leaps() && self.staying() != Staying::OnAndOff;
+        let drawn = self.stress.map_or_else(|| self.draws("races", 2, 5), |bug| bug == "reservations-are-shared");
+        self.regions > 1 && !self.migrates && !self.loses_early() && is_checkable && self.race.unwrap_or(drawn)
     }
 
     /// The bugs that are planted.
@@ -87,7 +112,7 @@ impl Plan {
         let stage = Stage::of(self.regions, self.losses, self.areas);
         match self.stress {
             Some(fault) => scene::of(fault).filter(|(_, of)| *of == stage).map(|(scene, _)| scene),
-            None if self.race.is_some() || self.migrates => None,
+            None if self.migrates => None,
             // Then regions are lost at random.
             None if self.losses && self.draws("random losses", 1, 2) => None,
             None => scene::drawn(self.seed, stage),
@@ -141,7 +166,7 @@ impl Plan {
 
     /// Whether they do so all the time.
     pub fn shifts_often(&self) -> bool {
-        self.stress == Some("turned-slots-stand")
+        matches!(self.stress, Some("turned-slots-stand" | "pieces-in-any-order"))
     }
 
     /// Whether all writes wait for another region.
@@ -157,7 +182,7 @@ impl Plan {
     pub fn staying(&self) -> Staying {
         match self.areas {
             false => Staying::Never,
-            true if self.draws("residency is fixed", 1, 2) || self.stress.is_some() || self.race.is_some() => {
+            true if self.draws("residency is fixed", 1, 2) || self.stress.is_some() || self.race == Some(true) => {
                 Staying::FromTheStart
             }
             true => Staying::OnAndOff,
@@ -183,7 +208,7 @@ impl Plan {
     pub fn turns_in_the_end(&self) -> bool {
         self.areas
             && self.stress.is_none()
-            && self.race.is_none()
+            && !self.races()
             && (self.staying() == Staying::OnAndOff || self.draws("residency at the end", 1, 2))
     }
 
@@ -205,7 +230,7 @@ impl Plan {
     pub fn loses_early(&self) -> bool {
         // That writes wait for others, and areas, are agreed on by a world that was founded.
         let may_begin =
-            self.losses() == Losses::Automatic && !self.waits_for_others() && !self.areas && self.race.is_none();
+            self.losses() == Losses::Automatic && !self.waits_for_others() && !self.areas && self.race != Some(true);
         may_begin && !self.migrates && self.stress.is_none() && self.scene().is_none() && self.draws("early loss", 1, 4)
     }
 
@@ -248,6 +273,11 @@ impl Plan {
         self.stress == Some("geo-opens-without-quorum")
     }
 
+    /// Whether clients abandon slow requests. Otherwise all of them soon wait for an unreachable region, and write little.
+    pub fn has_short_timeouts(&self) -> bool {
+        self.stress.is_some_and(bugs::needs_losses)
+    }
+
     /// Whether many a login is slow: the user is revoked before its session is there.
     pub fn logs_in_slowly(&self) -> bool {
         self.stress == Some("revokes-by-wall-clock")
@@ -257,7 +287,8 @@ impl Plan {
 impl fmt::Display for Plan {
     /// The command that repeats the run.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { seed, nodes, regions, faults, losses, areas, race, migrates, plant, stress, print: _ } = self;
+        let Self { seed, nodes, regions, faults, losses, areas, consistency, race, migrates, plant, stress, print: _ } =
+            self;
         write!(f, "cargo sim --seed {seed} ")?;
         match regions {
             1 => write!(f, "--nodes {nodes}")?,
@@ -265,7 +296,9 @@ impl fmt::Display for Plan {
         }
         write!(f, " --seconds {}{}", faults.as_secs(), if *losses { " --losses" } else { "" })?;
         write!(f, "{}", if *areas { " --areas" } else { "" })?;
-        race.map_or(Ok(()), |race| f.write_str(if race == Consistency::Strong { " --strong" } else { " --bounded" }))?;
+        let forced = CONSISTENCIES.into_iter().find(|(_, setting)| Some(*setting) == *consistency);
+        forced.map_or(Ok(()), |(name, _)| write!(f, " --consistency {name}"))?;
+        race.map_or(Ok(()), |race| write!(f, " --race {race}"))?;
         write!(f, "{}", if *migrates { " --migration" } else { "" })?;
         plant.map_or(Ok(()), |plant| write!(f, " --plant {plant}"))?;
         let stress = stress.filter(|_| plant.is_none());

@@ -1,17 +1,22 @@
-//! Proof that the oracles see: every bug that can be planted is planted, and somebody has to notice. Where somebody did, the
-//! same run without the bug must break nothing.
+//! Shows that the oracles work: each bug is planted in one seed after another, until an oracle catches it. Any first seed will do,
+//! so a change of the product's schedules needs no change here.
 
 use super::{
     Report,
-    bugs::BUGS,
-    runner::{SimArgs, each, one},
+    bugs::{BUGS, Search},
+    runner::{SimArgs, one},
     scene::Stage,
 };
 use anyhow::bail;
-use std::{collections::BTreeSet, time::Instant};
+use std::{
+    collections::BTreeSet,
+    sync::atomic::{AtomicUsize, Ordering},
+    thread,
+    time::Instant,
+};
 
-/// Seeds that a planted bug may hide in.
-const SEEDS_MAX: u64 = 60;
+/// Seeds after which a search fails. A bug that one seed in twenty exposes survives them in one search out of 28 000.
+const SEEDS_MAX: u64 = 200;
 
 /// Bugs that make replicas look different, which some oracles see at once, and the oracles that see what they do to clients:
 /// one of these has to notice.
@@ -37,50 +42,83 @@ const HARM: [(&str, &[&str]); 19] = [
     ("copies-go-abroad", &["residency"]),
 ];
 
-/// Plants each bug in turn and prints which oracles noticed it, and after how many seeds.
+/// Searches for every bug, or for that of `--plant`. A catch counts only if the same seed passes without the bug.
 ///
 /// # Errors
-/// Nobody noticed one of them, or somebody notices it where it is not.
-#[allow(clippy::print_stdout)]
-pub fn run(args: &SimArgs) -> anyhow::Result<()> {
-    let started = Instant::now();
-    let mut wrong = Vec::new();
-    println!("{:<30}{:>6}  noticed by", "planted bug", "seeds");
-    let is_wanted = |plant: &str| args.plant.as_deref().is_none_or(|wanted| wanted == plant);
-    let here = Stage::of(args.regions, args.losses, args.areas);
-    for (plant, ..) in BUGS.into_iter().filter(|(plant, stage, ..)| *stage == here && is_wanted(plant)) {
-        if !args.has_time(started) {
-            println!("{plant:<30}        left out: the time was over");
-            continue;
-        }
-        let mut seeds = 0;
-        let mut oracles = BTreeSet::new();
-        let mut found = None;
-        let plan = |number| (number < SEEDS_MAX).then(|| args.plan(number + 1, Some(plant), Some(plant)));
-        each(args, plan, |report| {
-            seeds += 1;
-            found = is_noticed(plant, &report).then_some(report.plan.seed);
-            oracles.extend(noticed_by(&report));
-            found.is_none()
-        })?;
-        let names = oracles.into_iter().collect::<Vec<_>>().join(", ");
-        let Some(seed) = found else {
-            println!("{plant:<30}{seeds:>6}  NOBODY who matters; {names}");
-            wrong.push(format!("nobody noticed {plant}"));
-            continue;
-        };
-        println!("{plant:<30}{seeds:>6}  {names} (seed {seed})");
-        let without = one(args, args.plan(seed, None, Some(plant)))?;
-        if !without.violations.is_empty() {
-            wrong.push(format!("without the bug, too, {:?} noticed it: {}", noticed_by(&without), without.plan));
-        }
-    }
-    if wrong.is_empty() { Ok(()) } else { bail!("{}", wrong.join("; ")) }
+/// A bug was not caught.
+pub fn all(args: &SimArgs, first: u64) -> anyhow::Result<()> {
+    let (wanted, _) = args.bugs()?;
+    let bugs = BUGS.into_iter().filter(|(name, ..)| wanted.is_none_or(|wanted| wanted == *name));
+    search_each(args, &Vec::from_iter(bugs.map(|(name, stage, ..)| (name, stage))), first, true)
 }
 
-/// Whether a run showed what the bug does to clients.
-pub(super) fn is_noticed(plant: &str, report: &Report) -> bool {
-    let harm = HARM.into_iter().find(|(of, _)| *of == plant).map(|(_, oracles)| oracles);
+/// Searches for the bugs that are quick to catch, without control runs.
+///
+/// # Errors
+/// A bug was not caught.
+pub fn quick(args: &SimArgs, first: u64) -> anyhow::Result<()> {
+    let bugs = BUGS.into_iter().filter(|(_, _, search, _)| *search == Search::Quick);
+    search_each(args, &Vec::from_iter(bugs.map(|(name, stage, ..)| (name, stage))), first, false)
+}
+
+/// Each thread takes a bug of its own, so that no seed is run beyond the first catch.
+#[allow(clippy::print_stdout)]
+fn search_each(args: &SimArgs, bugs: &[(&'static str, Stage)], first: u64, has_control: bool) -> anyhow::Result<()> {
+    let (started, next) = (Instant::now(), AtomicUsize::new(0));
+    println!("{:<34}{:>6}{:>9}  caught by", "planted bug", "seeds", "seconds");
+    let work = || -> anyhow::Result<Vec<&str>> {
+        let mut missed = Vec::new();
+        while let Some(&(plant, stage)) = bugs.get(next.fetch_add(1, Ordering::Relaxed)) {
+            if !args.has_time(started) {
+                println!("{plant:<34}  left out: the time was over");
+                continue;
+            }
+            let began = Instant::now();
+            let Some(report) = search(args, (plant, stage), first, has_control)? else {
+                missed.push(plant);
+                continue;
+            };
+            let (seeds, seconds) = (report.plan.seed - first + 1, began.elapsed().as_secs_f64());
+            println!("{plant:<34}{seeds:>6}{seconds:>9.1}  {}", Vec::from_iter(noticed_by(&report)).join(", "));
+        }
+        Ok(missed)
+    };
+    let missed = thread::scope(|scope| {
+        let threads: Vec<_> = (0..args.threads()).map(|_| scope.spawn(work)).collect();
+        let missed = threads.into_iter().map(|thread| thread.join().unwrap_or_else(|_| bail!("a search panicked")));
+        missed.collect::<anyhow::Result<Vec<_>>>()
+    })?;
+    let missed = missed.concat().join(", ");
+    if missed.is_empty() { Ok(()) } else { bail!("not caught in {SEEDS_MAX} seeds from {first} on: {missed}") }
+}
+
+/// The first run that catches a bug.
+#[allow(clippy::print_stdout)]
+fn search(
+    args: &SimArgs,
+    (plant, stage): (&'static str, Stage),
+    first: u64,
+    has_control: bool,
+) -> anyhow::Result<Option<Report>> {
+    let (regions, fault_seconds) = if stage == Stage::Region { (1, 6) } else { (3, 3) };
+    let args = args.of_world(regions, stage == Stage::Losses, stage == Stage::Areas, fault_seconds);
+    for seed in first..first + SEEDS_MAX {
+        let report = one(&args, args.plan(seed, Some(plant), Some(plant)))?;
+        if !is_caught(&report) {
+            continue;
+        }
+        let control = has_control.then(|| one(&args, args.plan(seed, None, Some(plant)))).transpose()?;
+        match control.filter(|control| !control.violations.is_empty()) {
+            Some(control) => print!("FOUND without {plant}, so this seed does not count: {control}"),
+            None => return Ok(Some(report)),
+        }
+    }
+    Ok(None)
+}
+
+/// Whether a run showed what its planted bug does to clients.
+pub(super) fn is_caught(report: &Report) -> bool {
+    let harm = HARM.into_iter().find(|(of, _)| Some(*of) == report.plan.plant).map(|(_, oracles)| oracles);
     noticed_by(report).iter().any(|oracle| harm.is_none_or(|oracles| oracles.contains(oracle)))
 }
 

@@ -2,10 +2,12 @@
 
 use super::{
     Plan, Report,
-    bugs::{self, BUGS},
+    bugs::BUGS,
     catch_panics,
     coverage::Coverage,
-    every_kind, faults, pinned, plan, prove, run_seed,
+    every_kind,
+    exemptions::Usage,
+    faults, plan, prove, run_seed,
     scene::{self, SCENES, Scene, Stage},
     soak,
 };
@@ -43,7 +45,7 @@ pub struct SimArgs {
     seed: Option<u64>,
     /// Plants a bug; `--prove` lists them.
     #[arg(long)]
-    pub(super) plant: Option<String>,
+    plant: Option<String>,
     /// Prefers the faults that could bring out this bug, without planting it.
     #[arg(long)]
     stress: Option<String>,
@@ -74,14 +76,14 @@ pub struct SimArgs {
     /// Puts the regions into areas of two, in which sessions stay: from the start, or now and then.
     #[arg(long, requires = "regions")]
     pub(super) areas: bool,
-    /// Adds a `strong` namespace, in which Redis clients of all regions race.
+    /// The consistency: strong, bounded or local. By default each seed draws one.
+    #[arg(long, requires = "regions", value_parser = consistency)]
+    consistency: Option<Consistency>,
+    /// Whether Redis clients of all regions race on a few keys, in runs that can check them. By default each seed draws that.
     #[arg(long, requires = "regions")]
-    strong: bool,
-    /// The same with a `bounded` namespace, in which only writes have to be linearizable.
-    #[arg(long, requires = "regions", conflicts_with = "strong")]
-    bounded: bool,
+    race: Option<bool>,
     /// Migrates a namespace from a simulated store and back, while users in all regions log in, save and log out.
-    #[arg(long, requires = "regions", conflicts_with_all = ["strong", "bounded", "areas"])]
+    #[arg(long, requires = "regions", conflicts_with_all = ["race", "areas"])]
     pub(super) migration: bool,
     /// How long faults go on in each run, in seconds of virtual time.
     #[arg(long, default_value_t = 8)]
@@ -92,7 +94,7 @@ pub struct SimArgs {
     /// Prints what the nodes log among these events, such as `info` or `openraft=debug`.
     #[arg(long, requires_all = ["seed", "trace"])]
     log: Option<String>,
-    /// Plants every bug in turn, or the one given, and shows which oracle notices it.
+    /// Plants every bug in turn, or the one given, and tries seeds from `--first-seed` on until an oracle catches it.
     #[arg(long)]
     prove: bool,
     /// Runs the seeds of every kind of world that a change has to pass, and new ones from `--first-seed` on until
@@ -102,9 +104,9 @@ pub struct SimArgs {
     /// Runs thousands of seeds of every kind of world from `--first-seed` on, and has every planted bug noticed.
     #[arg(long)]
     release_run: bool,
-    /// Runs the pinned seeds: each bug has to be noticed by its oracle, in the seed that is pinned for it or one of the next.
-    #[arg(long)]
-    pinned: bool,
+    /// As `--prove`, for the bugs that most seeds expose quickly.
+    #[arg(long, conflicts_with_all = ["prove", "plant"])]
+    prove_quick: bool,
     /// Seeds that run at a time.
     #[arg(long, default_value_t = 2)]
     threads: usize,
@@ -118,17 +120,28 @@ impl SimArgs {
         let several = if plan::needs_five(stress) { REGIONS_MAX } else { self.regions };
         let regions = if self.regions > 1 { several } else { 1 };
         let (losses, areas) = (self.losses, self.areas && regions > 1);
-        let strong = (self.strong || stress.is_some_and(bugs::is_of_key_leases)).then_some(Consistency::Strong);
-        let race = self.bounded.then_some(Consistency::Bounded).or(strong).filter(|_| regions > 1);
+        let (consistency, race) = (self.consistency, self.race);
         let migrates = self.migration && regions > 1;
-        let plan =
-            Plan { seed, nodes, regions, faults, losses, areas, race, migrates, plant, stress, print: self.trace };
+        let plan = Plan {
+            seed,
+            nodes,
+            regions,
+            faults,
+            losses,
+            areas,
+            consistency,
+            race,
+            migrates,
+            plant,
+            stress,
+            print: self.trace,
+        };
         let regions = if plan.scene() == Some(Scene::TwoRegions) { 2 } else { regions };
         Plan { regions, ..plan }
     }
 
     /// The bug that is planted, and the one whose faults are preferred.
-    fn bugs(&self) -> anyhow::Result<(Option<&'static str>, Option<&'static str>)> {
+    pub(super) fn bugs(&self) -> anyhow::Result<(Option<&'static str>, Option<&'static str>)> {
         let plant = self.plant.as_deref().map(known).transpose()?;
         Ok((plant, self.stress.as_deref().map(known).transpose()?.or(plant)))
     }
@@ -144,14 +157,9 @@ impl SimArgs {
         Self { regions, losses, areas, seconds, ..self.clone() }
     }
 
-    /// The same with or without a namespace in which clients race, or one that is migrated.
-    pub(super) fn with_workload(self, race: Option<Consistency>, migration: bool) -> Self {
-        Self {
-            strong: race == Some(Consistency::Strong),
-            bounded: race == Some(Consistency::Bounded),
-            migration,
-            ..self
-        }
+    /// The same with or without a namespace that is migrated.
+    pub(super) fn with_migration(self, migration: bool) -> Self {
+        Self { migration, ..self }
     }
 
     /// Whether anything new may begin in a run that began at `started`.
@@ -168,10 +176,10 @@ impl SimArgs {
 pub fn run(args: &SimArgs) -> anyhow::Result<()> {
     catch_panics();
     if args.prove {
-        return prove::run(args);
+        return prove::all(args, args.first_seed);
     }
-    if args.pinned {
-        return pinned::run(args);
+    if args.prove_quick {
+        return prove::quick(args, args.first_seed);
     }
     if let Some(seed) = args.seed {
         let (plant, stress) = args.bugs()?;
@@ -208,10 +216,13 @@ pub(super) fn run_seeds(args: &SimArgs, first: u64, count: u64, until: Option<In
     let (plant, stress) = args.bugs()?;
     let started = Instant::now();
     let (mut coverage, mut runs, mut failed, mut virtual_time) = (Coverage::default(), 0, 0, Duration::ZERO);
+    let (mut exemptions, mut caught) = (Usage::default(), 0);
     let is_due = |number: u64| number < count && until.is_none_or(|until| Instant::now() < until);
     let plan = |number| is_due(number).then(|| args.plan(first + number, plant, stress));
     each(args, plan, |report| {
         coverage.merge(&report.coverage);
+        exemptions.add(&report.coverage);
+        caught += u64::from(prove::is_caught(&report));
         runs += 1;
         virtual_time += report.lasted;
         if !report.violations.is_empty() {
@@ -221,8 +232,16 @@ pub(super) fn run_seeds(args: &SimArgs, first: u64, count: u64, until: Option<In
         true
     })?;
     summarize(&coverage, runs, virtual_time, started.elapsed());
+    print!("{exemptions}");
+    if let Some(plant) = plant {
+        println!("{caught} of {runs} seeds caught {plant}");
+    }
     if failed > 0 {
         bail!("{failed} of {runs} seeds broke a promise");
+    }
+    // The caps are for the usual mix of faults.
+    if stress.is_none() {
+        exemptions.check()?;
     }
     if runs < count {
         // What is demanded is what all of them reach together.
@@ -230,6 +249,11 @@ pub(super) fn run_seeds(args: &SimArgs, first: u64, count: u64, until: Option<In
         return Ok(());
     }
     demand(args, &coverage, runs)
+}
+
+fn consistency(name: &str) -> Result<Consistency, &'static str> {
+    let known = plan::CONSISTENCIES.into_iter().find(|(known, _)| *known == name);
+    known.map(|(_, setting)| setting).ok_or("use strong, bounded or local")
 }
 
 /// The bug called `name`.

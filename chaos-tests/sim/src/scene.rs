@@ -47,6 +47,8 @@ pub enum Scene {
     OneLink,
     /// A region gets its sessions back while they are used, and nothing else happens.
     Failback,
+    /// A region reads a session, is partitioned away, and reads it again after its home region has changed it.
+    StaleReplica,
 }
 
 /// The worlds in which a scene can be played.
@@ -75,7 +77,7 @@ impl Stage {
 }
 
 /// Every scene with the fault that it brings out, by name, and where it is played.
-pub const SCENES: [(&str, Scene, Stage); 22] = [
+pub const SCENES: [(&str, Scene, Stage); 26] = [
     ("stamps-run-ahead", Scene::Rush, Stage::Region),
     ("wrong-clock-leads", Scene::WrongClock, Stage::Region),
     ("tries-outlive-suspends", Scene::Suspend, Stage::Region),
@@ -91,6 +93,7 @@ pub const SCENES: [(&str, Scene, Stage); 22] = [
     ("heirs-give-no-grace", Scene::LateUsersOfLostRegions, Stage::Losses),
     ("moves-without-witnesses", Scene::LostGifts, Stage::Losses),
     ("no-outbox", Scene::LostGifts, Stage::Losses),
+    ("drops-orphans", Scene::LostGifts, Stage::Losses),
     ("two-regions", Scene::TwoRegions, Stage::Losses),
     ("time-jumps-ahead", Scene::TwoComeBack, Stage::Region),
     ("tombstones-by-deadline", Scene::LongCut, Stage::World),
@@ -98,6 +101,9 @@ pub const SCENES: [(&str, Scene, Stage); 22] = [
     ("answers-when-deposed", Scene::DeposedForwarder, Stage::World),
     ("no-detours", Scene::OneLink, Stage::Losses),
     ("failbacks-refuse", Scene::Failback, Stage::Losses),
+    ("stale-copies-answer", Scene::StaleReplica, Stage::World),
+    ("leases-are-not-recalled", Scene::StaleReplica, Stage::World),
+    ("leases-are-not-inherited", Scene::StaleReplica, Stage::World),
 ];
 
 /// Keeps what is drawn here apart from everything else that follows from a seed.
@@ -116,7 +122,8 @@ pub fn drawn(seed: u64, stage: Stage) -> Option<Scene> {
     // It takes a gigabyte and several seconds.
     let is_heavy = |scene: Scene| scene == Scene::LargeAnswers;
     let fitting = SCENES.into_iter().filter(|(_, scene, of)| *of == stage && !is_heavy(*scene));
-    let fitting: Vec<Scene> = fitting.map(|(_, scene, _)| scene).collect();
+    let mut fitting: Vec<Scene> = fitting.map(|(_, scene, _)| scene).collect();
+    fitting.dedup();
     let mut rng = StdRng::seed_from_u64(seed ^ OWN_SEED);
     fitting.choose(&mut rng).copied().filter(|_| rng.random_ratio(1, DRAWN_ONE_IN))
 }

@@ -29,9 +29,8 @@ fn one_seed_of_a_world_is_one_trace_in_every_process() {
     assert_eq!(first, run(&options));
 }
 
-/// An oracle that cannot see proves nothing.
 #[test]
-#[ignore = "long scenario matrix: run by .ci/full"]
-fn pinned_seeds_notice_the_bugs_that_they_are_pinned_for() {
-    run(&["--pinned"]);
+fn the_search_for_a_planted_bug_starts_at_any_seed() {
+    let shown = run(&["--prove", "--plant", "rename-keeps-both", "--first-seed", "123456"]);
+    assert!(shown.lines().any(|line| line.starts_with("rename-keeps-both") && line.contains("replicas")), "{shown}");
 }

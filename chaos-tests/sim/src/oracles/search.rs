@@ -7,6 +7,7 @@
 
 use super::{Evidence, Findings, replicas::restored};
 use crate::{
+    exemptions,
     ledger::{Asked, Call, Told},
     workload::{Cell, Nature},
 };
@@ -50,7 +51,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         let mut search = Search::new(&operations);
         match search.run() {
             Some(true) => findings.coverage.count("cells explained"),
-            None => findings.coverage.count("searches given up"),
+            None => findings.coverage.exempt(exemptions::ABANDONED_SEARCH),
             Some(false) => findings.report(format!(
                 "no order of the {} operations on the cell of {:?} explains what clients were told; none gets past {:?}",
                 operations.len(),

@@ -37,7 +37,8 @@ pub type Clears = Mutex<Acknowledged>;
 
 /// Creates the namespace, and waits until every node knows it.
 pub async fn begin(regions: &Regions) {
-    settling::create_namespace(regions, (NAMESPACE, "cleared"), Policy::default()).await;
+    let policy = Policy { consistency: regions.plan.consistency(), ..Policy::default() };
+    settling::create_namespace(regions, (NAMESPACE, "cleared"), policy).await;
 }
 
 /// Creates, moves and clears sessions until the faults are `over`.

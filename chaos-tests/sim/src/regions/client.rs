@@ -23,6 +23,9 @@ use tokio::sync::watch;
 /// How often a client asks in all before it gives up.
 const TRIES: u32 = 3;
 
+/// See [`crate::Plan::has_short_timeouts`].
+const SHORT_TIMEOUT: Duration = Duration::from_millis(300);
+
 /// A client of the world.
 pub struct Client {
     regions: Arc<Regions>,
@@ -54,11 +57,20 @@ impl Client {
         while !*end.borrow() {
             let pause_ms = self.rng.random_range(0..=self.pause_ms_max);
             tokio::time::sleep(Duration::from_millis(pause_ms)).await;
-            match self.rng.random_range(0..40) {
-                0..=18 => self.read().await,
-                19 => self.revoke().await,
-                _ => self.write().await,
+            if self.regions.plan.has_short_timeouts() {
+                // The history has an abandoned request as one with an unknown outcome.
+                let _abandoned = tokio::time::timeout(SHORT_TIMEOUT, self.ask()).await;
+            } else {
+                self.ask().await;
             }
+        }
+    }
+
+    async fn ask(&mut self) {
+        match self.rng.random_range(0..40) {
+            0..=18 => self.read().await,
+            19 => self.revoke().await,
+            _ => self.write().await,
         }
     }
 

@@ -104,13 +104,11 @@ pub async fn run(regions: &Arc<Regions>, rng: &mut StdRng, over: Duration) {
 
 /// The faults that bring out a planted bug.
 fn preferred(plan: &Plan) -> &'static [Fault] {
-    use Fault::{ClockJump, Isolate, Kill, Lose, OneWay, Part, Restart, Storm, Transfer};
+    use Fault::{ClockJump, FullDisk, Kill, Lose, OneWay, Part, Restart, Storm, Transfer};
     match plan.stress {
-        Some("leases-are-not-inherited") => &[Transfer, Transfer, Kill],
         Some("cursor-apart-from-data") => &[Kill, Kill, Restart],
-        Some("pieces-in-any-order") => &[Kill, Restart, Storm],
+        Some("pieces-in-any-order") => &[FullDisk, Transfer, Storm],
         Some("page-drops-beyond-its-span" | "copies-go-abroad") => &[Restart, Lose],
-        Some("stale-copies-answer") => &[Part, OneWay, Isolate],
         // Nothing that keeps others from taking over, or those who are dazed from acting.
         Some("lease-from-receipt") => &[ClockJump],
         Some("revokes-by-wall-clock") => &[ClockJump, ClockJump, Part, OneWay],

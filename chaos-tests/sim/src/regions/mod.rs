@@ -22,6 +22,7 @@ mod oracles;
 mod permanent_losses;
 mod person;
 mod reference;
+mod samples;
 mod scenes;
 mod settling;
 mod shifts;
@@ -48,7 +49,6 @@ use sojourn_cluster::world::{Neighbour, StreamBounds, control::ControlOptions};
 use sojourn_consensus::peers::{RemoteRoster, simulated::SimulatedNetwork};
 use sojourn_core::{
     NodeId, RegionId, change_feed::FeedBounds, control::FailoverMode, lease::LEASE_MS_DEFAULT, minted_ids::MintKey,
-    policy::Consistency,
 };
 use sojourn_storage::env::tasks;
 use std::{
@@ -67,6 +67,9 @@ const NAMES: [&str; 5] = ["na", "eu", "apac", "sa", "af"];
 
 /// How long replication takes to catch up after the last failback.
 const REPLICATED_WITHIN: Duration = Duration::from_secs(4);
+
+/// How long the last requests may take, with their retries. One that hangs would otherwise keep the run from ending.
+const CLIENTS_END_WITHIN: Duration = Duration::from_secs(60);
 
 /// All regions of a world under simulation.
 pub struct Regions {
@@ -88,6 +91,8 @@ pub struct Regions {
     pub clears: clears::Clears,
     /// What the clients of the `strong` namespace were told.
     pub strong: strong::Strong,
+    /// What was sampled of the nodes.
+    pub samples: parking_lot::Mutex<samples::Samples>,
     /// The migration, and what its users were told.
     pub migration: migration::Migration,
     /// How long leases last, in ms, where there are some.
@@ -158,6 +163,7 @@ impl Regions {
             audit: Audit::default(),
             clears: clears::Clears::default(),
             strong: strong::Strong::default(),
+            samples: parking_lot::Mutex::default(),
             migration,
             lease_ms,
             person_waits,
@@ -213,8 +219,7 @@ impl Regions {
 
 /// What a world is founded with.
 fn founding(plan: &Plan, rng: &mut StdRng) -> ControlOptions {
-    // `strong` has a namespace and a workload of its own.
-    let consistency = Consistency::Bounded;
+    let consistency = plan.consistency();
     match plan.losses() {
         Losses::Automatic => {
             ControlOptions { failover: FailoverMode::Automatic, lease_ms: losses::lease_ms(plan, rng), consistency }
@@ -261,7 +266,7 @@ pub async fn play(plan: &Plan) -> Report {
     let clients: Vec<Client> =
         clients.map(|(number, home)| Client::new(regions.clone(), number, home, &mut rng)).collect();
     let mut clients: Vec<_> = clients.into_iter().map(|client| tasks::spawn(client.run(ending.clone()))).collect();
-    if begun && plan.race.is_some() {
+    if begun && plan.races() {
         clients.extend(strong::start(&regions, own(8), &ending));
     }
     let migrating = begun && plan.migrates;
@@ -276,6 +281,7 @@ pub async fn play(plan: &Plan) -> Report {
     }
     let over = regions.history.ledger.now() + faults::lasting(plan);
     let (decided, deciding) = watch::channel(false);
+    drop(tasks::spawn(samples::run(regions.clone(), deciding.clone())));
     if plan.areas {
         drop(tasks::spawn(areas::audit(regions.clone(), deciding.clone())));
     }
@@ -323,9 +329,10 @@ pub async fn play(plan: &Plan) -> Report {
     // Clients see the healed world, too.
     tokio::time::sleep(Duration::from_secs(1)).await;
     end.send_replace(true);
-    for client in clients {
-        // A client that panicked is a finding of its own.
-        let _panicked = client.await;
+    // A client that panicked is a finding of its own.
+    if tokio::time::timeout(CLIENTS_END_WITHIN, futures::future::join_all(clients)).await.is_err() {
+        let what = format!("a request has no reply {CLIENTS_END_WITHIN:?} after the workload has ended");
+        regions.history.ledger.violation("progress", what);
     }
     if migrating {
         migration::read_all(&regions, own(12)).await;
@@ -347,6 +354,7 @@ fn report(regions: &Arc<Regions>, healed: Duration) -> Report {
     let ledger = &regions.history.ledger;
     let healing = ledger.now() - healed;
     ledger.with(|book| book.coverage.add("seconds until all was equal", healing.as_secs()));
+    ledger.count(format!("runs with consistency {:?}", regions.plan.consistency()));
     let mut report = Report::of(&regions.plan, ledger, oracles::audit(regions));
     for world in &regions.all {
         world.ledger.with(|book| {

@@ -155,6 +155,10 @@ pub struct Reference {
     pub dropped: Vec<Dropped>,
     /// Tombstones that a region has dropped because all had them.
     pub collected: BTreeSet<(RegionId, Key, Rank)>,
+    /// The stamp at which a region replaced a version with a record from another region.
+    pub replaced: BTreeMap<(usize, Key, Rank), Stamp>,
+    /// Every conflict log entry that any region ever had, with that region and the entry's deadline.
+    pub logged_conflicts: Vec<(usize, Stamp, Conflict)>,
     /// How often shards were told which tombstones are known everywhere.
     pub sweeps: u64,
     /// The place of each session after the last change that its shard saw of it.
@@ -220,6 +224,13 @@ impl Reference {
                 let known = base.filter(|_| effect.key == *key && bases.is_empty());
                 let last = self.last.insert((region, shard, effect.key.clone()), rank_of(&effect.record));
                 bases.push(known.or(last));
+                if let (Op::Absorb { .. }, Some(last)) = (op, last) {
+                    self.replaced.insert((region, effect.key.clone(), last), stamp);
+                }
+                if let (JOURNAL, Body::Hot(fields)) = (effect.key.namespace(), &effect.record.body) {
+                    let deadline = effect.record.absolute_deadline;
+                    self.logged_conflicts.extend(Conflict::from_fields(fields).map(|entry| (region, deadline, entry)));
+                }
             }
             // Slots bring sessions from other shards without a change. Others than the one that a command names may be changed
             // next: those of a user who is revoked.

@@ -6,7 +6,7 @@ use super::{
     areas::{self, area},
     clears, faults, migration,
     oracles::revocations,
-    person, strong,
+    person, samples, strong,
     workload::{Nature, Session, rules},
 };
 use crate::{
@@ -54,17 +54,18 @@ pub async fn begin(regions: &Arc<Regions>) -> bool {
     let beginning = async {
         let waits = regions.plan.losses() != Losses::Unmet && !regions.plan.loses_early();
         until(50, || !waits || person::unmet(regions).is_none()).await;
+        until(50, || regions.plan.loses_early() || samples::is_configured(regions)).await;
         while regions.plan.waits_for_others() && !wait_for_others(regions).await {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        if regions.plan.clears() || regions.plan.race.is_some() || regions.plan.migrates {
+        if regions.plan.clears() || regions.plan.races() || regions.plan.migrates {
             clears::begin(regions).await;
         }
         if regions.plan.areas {
             areas::begin(regions).await;
         }
-        if let Some(consistency) = regions.plan.race {
-            strong::begin(regions, consistency).await;
+        if regions.plan.races() {
+            strong::begin(regions).await;
         }
         if regions.plan.migrates {
             migration::begin(regions).await;

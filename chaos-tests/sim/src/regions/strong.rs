@@ -8,7 +8,7 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 use redis::Value as Reply;
 use sojourn_core::{
     Key, NamespaceId, RegionId,
-    policy::{Consistency, Policy, Stay},
+    policy::{Policy, Stay},
 };
 use sojourn_storage::env::tasks;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -29,9 +29,6 @@ const TIMEOUT_S: u64 = 86_400;
 /// So many keys are in use at a time, and the oldest is replaced this often.
 const KEYS: u64 = 3;
 const NEXT_KEY_EVERY_MS: u64 = 1_000;
-
-/// How often replication lag is sampled.
-pub const SAMPLE_EVERY: Duration = Duration::from_millis(100);
 
 /// A Redis command on a key whose value is a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,17 +64,15 @@ pub struct Call {
 pub struct Record {
     /// In the order in which they were made.
     pub calls: BTreeMap<Key, Vec<Call>>,
-    /// When a region's replication lag from another one was over a second, and what it was.
-    pub lags: Vec<(Duration, usize, RegionId, Duration)>,
 }
 
 /// The same while the run goes on.
 pub type Strong = Mutex<Record>;
 
 /// Creates the namespace, and waits until every node knows it.
-pub async fn begin(regions: &Arc<Regions>, consistency: Consistency) {
+pub async fn begin(regions: &Arc<Regions>) {
     let stay = if regions.plan.areas { Stay::Area } else { Stay::Anywhere };
-    let policy = Policy { consistency, database: Some(1), stay, ..Policy::default() };
+    let policy = Policy { consistency: regions.plan.consistency(), database: Some(1), stay, ..Policy::default() };
     settling::create_namespace(regions, (NAMESPACE, "strong"), policy).await;
     if regions.plan.areas {
         areas::until_done(regions).await;
@@ -89,7 +84,7 @@ pub fn start(regions: &Arc<Regions>, mut rng: StdRng, end: &watch::Receiver<bool
     let homes = (0..regions.all.len()).flat_map(|region| [region; CLIENTS_PER_REGION]);
     let clients = homes
         .map(|region| tasks::spawn(run(regions.clone(), region, StdRng::seed_from_u64(rng.random()), end.clone())));
-    clients.chain([tasks::spawn(sample_lags(regions.clone(), end.clone()))]).collect()
+    clients.collect()
 }
 
 async fn run(regions: Arc<Regions>, region: usize, mut rng: StdRng, end: watch::Receiver<bool>) {
@@ -202,16 +197,4 @@ async fn send(redis: &mut Redis, key: &Key, request: Request) -> Option<Reply> {
     };
     let words = [name.as_bytes(), key.id()].into_iter().chain(arguments.split_whitespace().map(str::as_bytes));
     redis.say(&Vec::from_iter(words)).await
-}
-
-async fn sample_lags(regions: Arc<Regions>, end: watch::Receiver<bool>) {
-    while !*end.borrow() {
-        sleep(SAMPLE_EVERY).await;
-        let now = regions.history.ledger.now();
-        for (region, world) in regions.all.iter().enumerate() {
-            let lags = world.all_running().flat_map(|running| running.node.stream_lags());
-            let long = lags.filter(|(_, lag)| lag.age > Duration::from_secs(1));
-            regions.strong.lock().lags.extend(long.map(|(_, lag)| (now, region, lag.region, lag.age)));
-        }
-    }
 }

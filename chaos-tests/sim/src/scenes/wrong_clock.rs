@@ -35,17 +35,24 @@ pub async fn play(mut player: Player) {
 pub async fn play_return(mut player: Player) {
     let (world, nodes) = (player.world.clone(), player.world.seat.nodes as usize);
     let victim = player.rng.random_range(0..nodes);
+    // The time can only jump ahead once the region has gone by a clock that is behind.
+    let is_stressed = world.plan.stress.is_some();
+    let (wrong_by_ms, late_ms_min) = if is_stressed { (&WRONG_BY_MS[..2], 12_000) } else { (&WRONG_BY_MS[..], 1_000) };
     // Without entries, no log tells which clock is wrong.
-    if player.rng.random() {
+    if !is_stressed && player.rng.random() {
         player.pause(2_000).await;
     }
+    if is_stressed {
+        // Nodes that are still being switched on would not stay down.
+        tokio::time::sleep(Duration::from_millis(60)).await;
+    }
     world.end_all(End::Process);
-    let by_ms = *WRONG_BY_MS.choose(&mut player.rng).unwrap_or(&30_000);
+    let by_ms = *wrong_by_ms.choose(&mut player.rng).unwrap_or(&30_000);
     world.machines[victim].clock.jump(by_ms);
     world.ledger.note(format_args!("the clock of node {victim} is {by_ms} ms off when all start"));
     for turn in 0..world.machines.len() {
         if turn == nodes / 2 + 1 {
-            tokio::time::sleep(Duration::from_millis(player.rng.random_range(1_000..16_000))).await;
+            tokio::time::sleep(Duration::from_millis(player.rng.random_range(late_ms_min..16_000))).await;
         }
         world.start(if turn < nodes { (victim + turn) % nodes } else { turn }).await;
     }

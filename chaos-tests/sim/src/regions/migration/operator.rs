@@ -6,10 +6,7 @@ use crate::{
     world::World,
 };
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
-use sojourn_core::{
-    migration::Phase,
-    policy::{Consistency, Policy},
-};
+use sojourn_core::{migration::Phase, policy::Policy};
 use sojourn_migrate::{MigrationError, MigrationStatus, Migrations, Start};
 use sojourn_storage::env::tasks;
 use std::{
@@ -39,7 +36,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// Creates the namespace, fills the old store, and takes the migration to some phase before the faults begin.
 pub async fn begin(regions: &Arc<Regions>) {
     let mut rng = StdRng::seed_from_u64(regions.plan.seed.rotate_left(17));
-    let consistency = [Consistency::Strong, Consistency::Bounded, Consistency::Local][rng.random_range(0..3)];
+    let consistency = regions.plan.consistency();
     let policy = Policy { consistency, database: Some(1), ..Policy::default() };
     settling::create_namespace(regions, (NAMESPACE, NAME), policy).await;
     users::log_in_before(regions);

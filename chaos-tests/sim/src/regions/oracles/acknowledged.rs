@@ -2,6 +2,7 @@
 
 use super::{Evidence, Findings};
 use crate::{
+    exemptions,
     ledger::Told,
     regions::history::{Asked, Call},
 };
@@ -17,7 +18,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
                 let outcome = outcomes.first();
                 let same = applied.iter().any(|applied| Some(&applied.outcome) == outcome);
                 if !same && is_missed_in_outage(evidence, call, outcome) {
-                    findings.coverage.count("exempt: writes that found no session while a region was unreachable");
+                    findings.coverage.exempt(exemptions::UNLOGGED_MISS);
                 } else if !same && !is_unlogged(&command.op, outcome) {
                     findings.report(format!("call {number}: told {outcome:?}, but regions have {applied:?}"));
                 }

@@ -1,8 +1,9 @@
 //! Destroyed means destroyed, in every region: whoever destroys a session sees it no more, other regions show it no longer than a copy
 //! may answer, and in the end nobody has it, nor another one that was created before under its id. What a region that was lost had destroyed is seen until it comes back, but not after that.
+//! In `strong` no region shows it after the reply, and a confirmed logout survives a failover.
 
 use super::{COPY_AGE_MAX, Evidence, Findings};
-use crate::{ledger::Told, regions::history::Asked};
+use crate::{exemptions, ledger::Told, regions::history::Asked};
 use sojourn_core::{Incarnation, Key, Life, Op, Outcome, Stamp};
 use std::{collections::BTreeMap, time::Duration};
 
@@ -22,7 +23,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         let applied = evidence.reference.effective(command);
         let by = applied.and_then(|applied| applied.by.as_ref());
         if by.is_some_and(|by| evidence.is_lost_for_good(by)) && evidence.may_be_lost(command) {
-            findings.coverage.count("exempt: destroys lost with a forgotten region");
+            findings.coverage.exempt(exemptions::FORGOTTEN_LOGOUT);
             continue;
         }
         if let Some((incarnation, stamp)) = applied.and_then(|applied| Some((applied.found?, applied.stamp))) {
@@ -41,12 +42,12 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         let Asked::Read { key, answer: Some(Some(view)), .. } = &call.asked else { continue };
         let session = (key, view.incarnation);
         let Some((region, ended)) = gone.get(&session) else { continue };
-        let known = *region == call.region && call.invoked.tick > ended.tick;
+        let known = (*region == call.region || evidence.is_strong(call)) && call.invoked.tick > ended.tick;
         if !known && call.invoked.at <= ended.at + COPY_AGE_MAX {
             continue;
         }
         if cut.get(&session).is_some_and(|reconciled| call.invoked.at <= reconciled.saturating_add(COPY_AGE_MAX)) {
-            findings.coverage.count("exempt: reads of sessions whose destroy was not reconciled yet");
+            findings.coverage.exempt(exemptions::UNRECONCILED_LOGOUT);
         } else if !evidence.excuses_old_read(call, key, false, findings) {
             findings.report(format!(
                 "call {number} in region {}: read {view:?}, which was destroyed through region {region} at {:?}",

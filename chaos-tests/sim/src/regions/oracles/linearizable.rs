@@ -2,39 +2,41 @@
 //! `bounded` one, that holds for writes.
 //!
 //! The search is that of Wing and Gong with Lowe's memory, over a model of its own. Logs are consulted only if it fails, for the
-//! exceptions in `docs/consistency.md`.
+//! `anomalies` that the guarantees allow.
 
-use super::{Evidence, Findings};
+use super::{
+    Evidence, Findings,
+    anomalies::{self, Anomaly},
+};
 use crate::{
-    plan::Losses,
-    regions::{
-        history::{self, Asked},
-        reference::Change,
-        strong::{Call, Record, Request, SAMPLE_EVERY},
-    },
+    exemptions,
+    regions::strong::{Call, Request},
 };
 use redis::Value as Reply;
-use sojourn_cluster::region::remote::staleness::LOST_AFTER;
-use sojourn_core::{Key, key_leases::LEASE_MS, policy::Consistency};
-use std::{collections::HashSet, time::Duration};
+use sojourn_core::policy::Consistency;
+use std::collections::{BTreeSet, HashSet};
 
 /// States of one search before it gives up.
 const STATES_MAX: usize = 300_000;
 
-/// How long a region is silent before lookups go on without it, under automatic failover.
-const SILENT_AFTER: Duration = Duration::from_secs(2);
-
 /// Searches every key.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     let record = evidence.regions.strong.lock();
+    let has_reads = evidence.regions.plan.consistency() == Consistency::Strong;
     for (key, calls) in &record.calls {
-        match search(calls, evidence.regions.plan.race == Some(Consistency::Strong)) {
-            Ok(true) => findings.coverage.count("strong: keys linearizable"),
-            Ok(false) => findings.coverage.count("strong: searches given up"),
-            Err(stuck) => match exception(evidence, &record, key) {
-                Some(exception) => findings.coverage.count(exception),
-                None => findings.report(format!("no order of the calls for {key:?} gets past {stuck:?}")),
-            },
+        let (mut result, mut allowed, mut needed) = (search(calls, has_reads, &[]), Vec::new(), None);
+        for (exemption, more) in result.is_err().then(|| anomalies::allowed(evidence, key, calls)).into_iter().flatten()
+        {
+            if result.is_err() && !more.is_empty() {
+                allowed.extend(more);
+                (result, needed) = (search(calls, has_reads, &allowed), Some(exemption));
+            }
+        }
+        match (result, needed) {
+            (Ok(true), None) => findings.coverage.count("strong: keys linearizable"),
+            (Ok(true), Some(exemption)) => findings.coverage.exempt(exemption),
+            (Ok(false), _) => findings.coverage.exempt(exemptions::ABANDONED_SEARCH),
+            (Err(stuck), _) => findings.report(format!("no order of the calls for {key:?} gets past {stuck:?}")),
         }
         findings
             .coverage
@@ -60,7 +62,7 @@ fn apply(value: Option<i64>, request: Request) -> (Option<i64>, Reply) {
 ///
 /// # Errors
 /// There is none. No order explains this call.
-fn search(calls: &[Call], has_reads: bool) -> Result<bool, &Call> {
+fn search<'a>(calls: &'a [Call], has_reads: bool, allowed: &[Anomaly]) -> Result<bool, &'a Call> {
     let calls =
         Vec::from_iter(calls.iter().filter(|call| has_reads && call.ended.is_some() || !call.request.is_read()));
     let (mut stack, mut seen, mut furthest) = (vec![(0_u128, None)], HashSet::new(), None);
@@ -69,15 +71,29 @@ fn search(calls: &[Call], has_reads: bool) -> Result<bool, &Call> {
         let ends = open().filter_map(|(number, call)| Some((call.ended.as_ref()?.0, number)));
         let Some((first_end, due)) = ends.min() else { return Ok(true) };
         furthest = furthest.max(Some((first_end, due)));
+        // The calls are sorted by their start, and this state is no earlier than the last start among those that are done.
+        let now = done.checked_ilog2().map(|last| calls[last as usize].invoked.at).unwrap_or_default();
+        let forks = BTreeSet::from_iter(allowed.iter().filter_map(|anomaly| match *anomaly {
+            Anomaly::Fork { from, until, value } if from <= first_end.at && now <= until => Some((done, value)),
+            Anomaly::Fork { .. } | Anomaly::Stale { .. } => None,
+        }));
+        stack.extend(forks.into_iter().filter(|state| seen.insert(*state)));
         let mut next = Vec::new();
         for (number, call) in open().take_while(|(_, call)| call.invoked < first_end) {
             let (after, reply) = apply(value, call.request);
             let state = (done | 1 << number, after);
+            if allowed.iter().any(|anomaly| explains(*anomaly, call)) {
+                next.push((state.0, value));
+            }
             match &call.ended {
                 // A call that changes nothing in any state in which it gives this reply may as well come first.
                 Some((_, told)) if *told == reply && (call.request.is_read() || reply == Reply::Nil) => {
-                    next = vec![state];
-                    break;
+                    // With anomalies it may not: that could end the period of a fork.
+                    if allowed.is_empty() || call.invoked.at <= now {
+                        next = vec![state];
+                        break;
+                    }
+                    next.push(state);
                 }
                 Some((_, told)) if *told == reply => next.push(state),
                 None if after != value => next.insert(0, state),
@@ -92,47 +108,50 @@ fn search(calls: &[Call], has_reads: bool) -> Result<bool, &Call> {
     furthest.map_or(Ok(true), |(_, due)| Err(calls[due]))
 }
 
-fn exception(evidence: &Evidence<'_>, record: &Record, key: &Key) -> Option<&'static str> {
-    let (history, calls) = (evidence.reference.history(key), &record.calls[key]);
-    // Otherwise logouts are not confirmed, and silent regions are waited for.
-    let is_automatic =
-        evidence.regions.plan.losses() == Losses::Automatic && evidence.regions.plan.race == Some(Consistency::Strong);
-    let is_confirmed_logout = |change: &Change| {
-        let spans = |call: &Call| {
-            call.ended.as_ref().is_some_and(|(ended, reply)| {
-                (call.request, reply) == (Request::Delete, &Reply::Int(1))
-                    && (call.invoked.at..=ended.at).contains(&change.by.at)
-            })
-        };
-        is_automatic && !evidence.regions.plan.areas && !change.lives() && calls.iter().any(spans)
-    };
-    if history
-        .iter()
-        .any(|change| !change.settled && evidence.reference.hands.is_cut(&change.by) && !is_confirmed_logout(change))
-    {
-        return Some("exempt: strong keys with writes that a failover left behind");
+/// Whether a stale value explains the reply to a call.
+fn explains(anomaly: Anomaly, call: &Call) -> bool {
+    let (Anomaly::Stale { invoked, value }, Some((_, told))) = (anomaly, &call.ended) else { return false };
+    invoked == call.invoked && apply(value, call.request) == (value, told.clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::regions::history::Moment;
+    use std::time::Duration;
+
+    fn moment(second: u64) -> Moment {
+        Moment { tick: second, at: Duration::from_secs(second) }
     }
-    let silence = if is_automatic { SILENT_AFTER } else { LOST_AFTER } - 2 * SAMPLE_EVERY;
-    let was_unheard = |created: &Change| {
-        record.lags.iter().any(|(at, region, from, lag)| {
-            let arrived = evidence.reference.arrivals.get(&(*region, key.clone()));
-            let is_in_time = created.by.at <= *at + Duration::from_millis(LEASE_MS) + SAMPLE_EVERY
-                && arrived.is_none_or(|arrived| *at <= *arrived + SAMPLE_EVERY);
-            *from == created.by.region && *lag >= silence && is_in_time
-        })
-    };
-    if history.iter().filter(|change| change.base.is_none()).any(was_unheard) {
-        return Some("exempt: strong keys that a silent region created");
+
+    /// Whether `SET 1` at 0 s and `SET 2` at 10 s may be followed by reads of these values at 20 s, 30 s and so on.
+    fn accepts(reads: &[i64], allowed: &[Anomaly]) -> bool {
+        let writes = [1, 2].map(|value| (Request::Set(value), Reply::Okay));
+        let reads = reads.iter().map(|value| (Request::Get, Reply::BulkString(value.to_string().into())));
+        let calls = writes.into_iter().chain(reads).zip((0..).step_by(10)).map(|((request, reply), at)| Call {
+            region: 0,
+            request,
+            invoked: moment(at),
+            ended: Some((moment(at + 1), reply)),
+        });
+        matches!(search(&Vec::from_iter(calls), true, allowed), Ok(true))
     }
-    let as_read = |Call { region, invoked, ended, .. }: &Call| history::Call {
-        region: *region,
-        invoked: *invoked,
-        ended: Some(ended.as_ref().map_or(*invoked, |(ended, _)| *ended)),
-        asked: Asked::Read { key: key.clone(), token: None, answer: None },
-    };
-    calls.iter().map(as_read).find_map(|call| {
-        let is_hidden = evidence.regions.plan.areas && evidence.is_out_of_reach(&call, key);
-        let split_brain = evidence.is_split_brain(&call, key).then_some("exempt: strong keys during a split brain");
-        split_brain.or(is_hidden.then_some("exempt: strong keys of an unreachable area"))
-    })
+
+    #[test]
+    fn a_stale_value_excuses_one_call_only() {
+        let stale = [Anomaly::Stale { invoked: moment(20), value: Some(1) }];
+        assert!(!accepts(&[1, 2], &[]));
+        assert!(accepts(&[1, 2], &stale));
+        assert!(!accepts(&[1, 1], &stale));
+        assert!(!accepts(&[3, 2], &stale));
+    }
+
+    #[test]
+    fn a_fork_excuses_its_value_in_its_period_only() {
+        let fork = [Anomaly::Fork { from: moment(24).at, until: moment(26).at, value: Some(1) }];
+        assert!(accepts(&[2, 1, 1], &fork));
+        assert!(!accepts(&[1, 1, 1], &fork));
+        assert!(!accepts(&[2, 2, 1], &fork));
+        assert!(!accepts(&[2, 1, 2], &fork));
+    }
 }

@@ -3,19 +3,26 @@
 
 use super::{Evidence, Findings};
 use crate::{
+    exemptions,
     ledger::Told,
     regions::{
+        areas::area,
         history::Asked,
         reference::{Change, Rank},
     },
 };
-use sojourn_core::{Key, Life, Op, Outcome, state::Conflict};
+use sojourn_core::{Key, Life, Op, Outcome, State, state::Conflict};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Follows each session back from what became of it.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     let mut known: BTreeMap<&Key, BTreeSet<Rank>> = BTreeMap::new();
-    let conflicts: Vec<Conflict> = evidence.reference.conflicts().collect();
+    // An entry also counts if it has expired since, or was lost with a forgotten region.
+    let now = evidence.reference.shards.values().map(State::last_stamp).max().unwrap_or(0);
+    let logged = evidence.reference.logged_conflicts.iter();
+    let gone = logged.filter(|(region, deadline, _)| *deadline <= now || evidence.regions.is_gone(*region));
+    let conflicts: Vec<Conflict> =
+        evidence.reference.conflicts().chain(gone.map(|(.., entry)| entry.clone())).collect();
     for (number, call) in evidence.calls.iter().enumerate() {
         let Asked::Write { command, told: Told::Outcomes(outcomes) } = &call.asked else { continue };
         let is_content = matches!(command.op, Op::Create { .. } | Op::Patch { .. } | Op::Set { .. });
@@ -27,7 +34,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         let Some(rank) = applied.and_then(|applied| applied.rank) else { continue };
         let by = applied.and_then(|applied| applied.by.as_ref());
         if by.is_some_and(|by| evidence.is_lost_for_good(by)) && evidence.may_be_lost(command) {
-            findings.coverage.count("exempt: writes lost with a forgotten region");
+            findings.coverage.exempt(exemptions::FORGOTTEN_WRITE);
             continue;
         }
         let known = known.entry(&command.key).or_insert_with(|| what_is_known(evidence, &command.key));
@@ -35,6 +42,8 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
             findings.coverage.count("acknowledged writes followed");
         } else if let Some(what) = lost_race(evidence, &conflicts, &command.key, rank) {
             findings.coverage.count(what);
+        } else if lost_to_another_area(evidence, &command.key, rank) {
+            findings.coverage.exempt(exemptions::RACE_BETWEEN_AREAS);
         } else {
             findings.report(format!(
                 "call {number}: {:?} was acknowledged as {rank:?} of {:?}, which nobody knew who wrote later",
@@ -45,12 +54,12 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
 }
 
 /// What became of a write, if a region created or destroyed a later session under the id without having all of this one. The later
-/// one wins: see "Creating a key is not atomic across regions" in `docs/guarantees.md`. A failover can start such a race for any id.
+/// one wins: see "Exceptions" in `docs/consistency.md`. A failover can start such a race for any id.
 fn lost_race(evidence: &Evidence<'_>, conflicts: &[Conflict], key: &Key, rank: Rank) -> Option<&'static str> {
     let history = evidence.reference.history(key);
-    let last = history.iter().rfind(|change| change.record.incarnation == rank.0).map(Change::rank);
+    let last = history.iter().rfind(|change| change.record.incarnation == rank.0)?;
     let later = || history.iter().filter(|change| change.record.incarnation > rank.0);
-    later().find(|rival| rival.base < last)?;
+    later().find(|rival| rival.base < Some(last.rank()))?;
     let is_logged =
         |Conflict { key: of, mine, .. }: &Conflict| of == key && mine.incarnation == rank.0 && mine.version >= rank.1;
     if conflicts.iter().any(is_logged) {
@@ -58,8 +67,19 @@ fn lost_race(evidence: &Evidence<'_>, conflicts: &[Conflict], key: &Key, rank: R
     } else if later().any(|change| matches!(change.record.life.get(), Life::Dead { expired: false, .. })) {
         Some("losers of a race for an id that a later delete covers")
     } else {
-        evidence.is_contested(key).then_some("exempt: losers of a race for an id without a conflict log entry")
+        let replaced = evidence.reference.replaced.get(&(last.region, key.clone(), last.rank()))?;
+        (last.record.deadline() <= *replaced).then_some("losers of a race for an id that had expired by then")
     }
+}
+
+/// Whether another area created a later session under the id without knowing of this write.
+fn lost_to_another_area(evidence: &Evidence<'_>, key: &Key, rank: Rank) -> bool {
+    let history = evidence.reference.history(key);
+    let Some(last) = history.iter().rfind(|change| change.record.incarnation == rank.0) else { return false };
+    let is_rival = |rival: &Change| {
+        rival.record.incarnation > rank.0 && rival.base < Some(last.rank()) && area(rival.by.home) != area(last.by.home)
+    };
+    evidence.regions.plan.areas && evidence.is_contested(key) && history.iter().any(is_rival)
 }
 
 /// All writes of a session that are part of what became of it.

@@ -4,10 +4,13 @@
 //! namespace.
 
 use super::{COPY_AGE_MAX, Evidence, Findings};
-use crate::regions::{
-    history::{self, Asked},
-    migration::{Call, SAMPLE_EVERY},
-    reference::Change,
+use crate::{
+    exemptions::{self, Exemption},
+    regions::{
+        history::{self, Asked},
+        migration::{Call, SAMPLE_EVERY},
+        reference::Change,
+    },
 };
 use sojourn_core::Key;
 use std::time::Duration;
@@ -34,7 +37,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
                     "migration: reads from the old store"
                 });
             } else if let Some(exception) = exception(evidence, key, (certain.or(last), last), read) {
-                findings.coverage.count(exception);
+                findings.coverage.exempt(exception);
             } else {
                 findings.report(format!("{}: {read:?} after {last:?}", String::from_utf8_lossy(key.id())));
                 break;
@@ -71,7 +74,7 @@ fn exception(
     key: &Key,
     (certain, last): (Option<&Call>, Option<&Call>),
     read: &Call,
-) -> Option<&'static str> {
+) -> Option<Exemption> {
     let (certain, last) = (certain?, last?);
     if !was_switched(evidence, certain.invoked.at, read.ended.at) {
         return None;
@@ -85,16 +88,15 @@ fn exception(
     };
     let since = || changes().filter(|change| change.by.at >= certain.invoked.at);
     if since().any(is_at_risk) {
-        return Some("exempt: migrated writes that a failover left behind");
+        return Some(exemptions::MIGRATED_WRITE);
     }
     if certain.value.is_none() && since().all(Change::lives) && changes().any(is_at_risk) {
-        return Some("exempt: logouts of migrated sessions that a failover left behind");
+        return Some(exemptions::MIGRATED_LOGOUT);
     }
     [last, read].into_iter().find_map(|Call { region, invoked, ended, .. }| {
         let asked = Asked::Read { key: key.clone(), token: None, answer: None };
         let call = history::Call { region: *region, invoked: *invoked, ended: Some(*ended), asked };
-        let is_hidden =
-            evidence.is_out_of_reach(&call, key).then_some("exempt: migrated sessions of unreachable regions");
-        evidence.is_split_brain(&call, key).then_some("exempt: migrated sessions during a split brain").or(is_hidden)
+        let is_hidden = evidence.is_out_of_reach(&call, key).then_some(exemptions::MIGRATED_UNREACHABLE);
+        evidence.is_split_brain(&call, key).then_some(exemptions::MIGRATED_SPLIT_BRAIN).or(is_hidden)
     })
 }

@@ -2,18 +2,24 @@
 //!
 //! A region that has answered nothing for ten seconds cannot be asked, or no new visitor would get a session while it is down. That
 //! excuses ids that clients chose, unless the reader shows a token. A minted id names its home.
+//!
+//! In `local`, a miss of such an id in another region may be as old as a replica.
 
-use super::{Evidence, Findings, Nature};
+use super::{COPY_AGE_MAX, Evidence, Findings, Nature};
 use crate::{
-    ledger::{Tick, Told},
-    regions::{history::Asked, reference::Rank},
+    exemptions,
+    ledger::Told,
+    regions::{
+        history::{Asked, Moment},
+        reference::Rank,
+    },
 };
-use sojourn_core::{Key, Op, Outcome};
+use sojourn_core::{Key, Op, Outcome, policy::Consistency};
 use std::collections::BTreeMap;
 
 /// Looks for reads that found nothing although a session had been created before and had not ended.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
-    let mut created: BTreeMap<&Key, (Tick, Option<Rank>)> = BTreeMap::new();
+    let mut created: BTreeMap<&Key, (Moment, usize, Option<Rank>)> = BTreeMap::new();
     for call in &evidence.calls {
         let (Asked::Write { command, told: Told::Outcomes(outcomes) }, Some(ended)) = (&call.asked, call.ended) else {
             continue;
@@ -24,19 +30,26 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
                 (&command.op, outcomes.first())
         {
             let at_risk = evidence.may_be_lost(command).then_some((*incarnation, *version));
-            created.insert(&command.key, (ended.tick, at_risk));
+            created.insert(&command.key, (ended, call.region, at_risk));
         }
     }
     for (number, call) in evidence.calls.iter().enumerate() {
         let Asked::Read { key, answer: Some(None), .. } = &call.asked else { continue };
-        let Some((since, at_risk)) = created.get(key).filter(|(since, _)| *since < call.invoked.tick) else { continue };
+        let Some((since, region, at_risk)) = created.get(key).filter(|(since, ..)| *since < call.invoked) else {
+            continue;
+        };
+        let is_local =
+            evidence.regions.plan.consistency() == Consistency::Local && evidence.nature(key) == Some(Nature::Fresh);
+        if is_local && *region != call.region && call.invoked.at <= since.at + COPY_AGE_MAX {
+            continue;
+        }
         let is_earlier = |at| call.ended.is_some_and(|answered| at <= answered.at);
         let ended = evidence.reference.history(key).iter().any(|change| !change.lives() && is_earlier(change.by.at));
         if !ended && at_risk.is_some_and(|rank| evidence.is_undone(call, key, rank)) {
-            findings.coverage.count("exempt: new sessions that were not reconciled yet");
+            findings.coverage.exempt(exemptions::UNRECONCILED_SESSION);
         } else if !ended && !evidence.excuses_old_read(call, key, true, findings) {
             findings.report(format!(
-                "call {number} in region {}: no session {key:?}, which was created at {since} and had not ended",
+                "call {number} in region {}: no session {key:?}, which was created at {since:?} and had not ended",
                 call.region
             ));
         }

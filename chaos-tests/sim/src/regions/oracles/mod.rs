@@ -5,7 +5,9 @@
 
 mod acknowledged;
 mod acting;
+mod anomalies;
 mod cleared;
+mod consistency;
 mod converged;
 mod counters;
 mod cut;
@@ -37,9 +39,9 @@ use super::{
     settling, story,
     workload::{Nature, Session},
 };
-use crate::{oracles::Findings, plan::Losses};
+use crate::{exemptions, oracles::Findings, plan::Losses};
 use sojourn_cluster::region::remote::staleness::STALE_MAX;
-use sojourn_core::{Command, Key, RegionId, State, minted_ids};
+use sojourn_core::{Command, Key, Op, Outcome, RegionId, State, minted_ids};
 use std::{collections::BTreeMap, time::Duration};
 
 /// How old a copy may be that answers. Clocks of nodes drift while it ages.
@@ -65,8 +67,13 @@ pub struct Evidence<'a> {
 impl Evidence<'_> {
     /// Whether what a client was told of a write may be missing where others act later. Not so where writes wait for other regions.
     pub fn may_be_lost(&self, command: &Command) -> bool {
-        let by = self.reference.effective(command).and_then(|applied| applied.by.as_ref());
-        !self.regions.plan.waits_for_others() && by.is_some_and(|by| self.reference.hands.is_cut(by))
+        let Some(applied) = self.reference.effective(command) else { return false };
+        let is_logout = command.op == Op::Destroy && applied.outcome == Outcome::Count(1);
+        let is_confirmed =
+            |change: &Change| Some(change.rank()) == applied.rank && self.confirms_logout(&command.key, change);
+        let is_durable = self.regions.plan.waits_for_others()
+            || is_logout && self.reference.history(&command.key).iter().any(is_confirmed);
+        !is_durable && applied.by.as_ref().is_some_and(|by| self.reference.hands.is_cut(by))
     }
 
     /// Whether a region ordered something that it never replicated or reconciled, because it was lost for good.
@@ -112,18 +119,22 @@ impl Evidence<'_> {
 
     /// Whether the guarantees allow a read to show less than was acknowledged before, or nothing. Counts each use.
     pub fn excuses_old_read(&self, call: &Call, key: &Key, is_missing: bool, findings: &mut Findings) -> bool {
-        let exemption = if is_missing && self.may_be_revoked(call, key) {
-            "reads of revoked sessions"
-        } else if is_missing && self.is_out_of_reach(call, key) {
-            "exempt: reads of ids in unreachable regions"
+        if is_missing && self.may_be_revoked(call, key) {
+            findings.coverage.count("reads of revoked sessions");
+            return true;
+        }
+        let exemption = if is_missing && self.is_out_of_reach(call, key) {
+            exemptions::UNREACHABLE_REGION
         } else if is_missing && self.is_only_in_fenced_region(call, key) {
-            "exempt: new sessions that had not left a fenced region"
+            exemptions::FENCED_CREATOR
+        } else if is_missing && self.is_only_in_silent_region(call, key) {
+            exemptions::SILENT_CREATOR
         } else if self.is_split_brain(call, key) {
-            "exempt: reads during a split brain"
+            exemptions::SPLIT_BRAIN
         } else {
             return false;
         };
-        findings.coverage.count(exemption);
+        findings.coverage.exempt(exemption);
         true
     }
 

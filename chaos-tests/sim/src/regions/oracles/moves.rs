@@ -3,6 +3,7 @@
 //! The exception is a region that was no witness, because it had been failed over itself.
 
 use super::{Evidence, Findings, reference::Change};
+use crate::exemptions;
 
 /// Looks for writes in the old home region that follow a commit.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
@@ -17,7 +18,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
             };
             match history.iter().find(forks) {
                 Some(fork) if hands.was_failed_over(fork.by.region, commit.by.at) => {
-                    findings.coverage.count("exempt: moves that a returned region missed");
+                    findings.coverage.exempt(exemptions::MISSED_MOVE);
                 }
                 Some(fork) => findings.report(format!(
                     "{key:?}: {:?} committed a move, and {:?} wrote {:?} without it",

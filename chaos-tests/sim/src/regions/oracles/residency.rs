@@ -6,6 +6,8 @@
 
 use super::{Evidence, Findings};
 use crate::{
+    boot::LOG_DIRECTORY,
+    exemptions,
     plan::Staying,
     regions::{
         areas::{Find, Place, area, is_pinned, marks},
@@ -33,14 +35,6 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     for ((since, region, find), Place { at, node, file }) in evidence.regions.audit.found() {
         let (key, until) = match &find {
             Find::Session(key, _) => (key, at),
-            Find::Mark(mark) if journaled.contains(&(area(region), mark.clone())) => {
-                findings.coverage.count("exempt: values in the conflict log");
-                continue;
-            }
-            Find::Mark(mark) if early.contains(&(area(region), mark.clone())) => {
-                findings.coverage.count("exempt: values sent before their session existed");
-                continue;
-            }
             Find::Mark(mark) => match sessions.get(mark) {
                 // A write is in the log before it is applied.
                 Some((key, applied)) => (*key, at.max(*applied)),
@@ -51,12 +45,18 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
                 },
             },
         };
+        let is_among =
+            |marks: &BTreeSet<_>| matches!(&find, Find::Mark(mark) if marks.contains(&(area(region), mark.clone())));
         if was_at_home(evidence.reference.history(key), region, since, until) {
             findings.coverage.count(if file.is_some() {
                 "values found in their area"
             } else {
                 "sessions that had left"
             });
+        } else if is_among(&journaled) {
+            findings.coverage.exempt(exemptions::CONFLICT_LOG_VALUE);
+        } else if is_among(&early) && file.as_ref().is_some_and(|file| file.starts_with(LOG_DIRECTORY)) {
+            findings.coverage.exempt(exemptions::EARLY_VALUE);
         } else {
             let what = format!("node {node} of region {} has {find:?} of {key:?} at {at:?} in {file:?}", region.0);
             broken.entry((region, key.clone())).or_insert(format!("{what}, under a rule from {since:?}"));
@@ -105,8 +105,8 @@ fn sessions_by_request<'a>(evidence: &'a Evidence<'_>) -> BTreeMap<String, &'a K
     sessions
 }
 
-/// The marks of requests that were sent before any session had their id, each with an area in which they found none. A retry may
-/// have reached the session afterwards.
+/// The marks of requests that were sent before any session had their id, each with the client's area if they found none there.
+/// A retry may have reached the session afterwards.
 fn logged_before_creation(evidence: &Evidence<'_>) -> BTreeSet<(u16, String)> {
     let mut early = BTreeSet::new();
     for call in &evidence.calls {
@@ -118,9 +118,10 @@ fn logged_before_creation(evidence: &Evidence<'_>) -> BTreeSet<(u16, String)> {
         let is_miss = |outcome: &Outcome| {
             matches!(outcome, Outcome::Refused(Refusal::Gone | Refusal::Fenced { .. } | Refusal::SlotMoved { .. }))
         };
-        for missed in evidence.reference.applied(command).iter().filter(|applied| is_miss(&applied.outcome)) {
-            let region = evidence.regions.all[missed.region].seat.region;
-            early.extend(marks(&encode(&**command)).into_iter().map(|mark| (area(region), mark)));
+        let area_of = |region: usize| area(evidence.regions.all[region].seat.region);
+        let mut attempts = evidence.reference.applied(command).iter();
+        if attempts.any(|applied| is_miss(&applied.outcome) && area_of(applied.region) == area_of(call.region)) {
+            early.extend(marks(&encode(&**command)).into_iter().map(|mark| (area_of(call.region), mark)));
         }
     }
     early

@@ -1,5 +1,5 @@
 //! What clients of a region see goes forward: what the region has written through whatever region, what it has read before, and what
-//! anybody was told before a copy may be too old. At home, what anybody was told.
+//! anybody was told before a copy may be too old. At home, and everywhere in `strong`, what anybody was told.
 //!
 //! A session that only a region out of reach has may seem to be missing: see `missing`. And a region without a lease that a person has given
 //! up goes on answering until it hears of that, which is why `--force` is for regions that are down.
@@ -11,7 +11,7 @@ use super::{
     },
     COPY_AGE_MAX, Evidence, Findings,
 };
-use crate::ledger::Told;
+use crate::{exemptions, ledger::Told};
 use sojourn_core::{Key, Outcome, View};
 use std::collections::BTreeMap;
 
@@ -52,12 +52,13 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         // Sessions that several regions create at once are merged later, so each is compared only with itself.
         let is_contested = evidence.is_contested(key);
         let is_same = |known: &&Known| answer.as_ref().is_some_and(|view| view.incarnation == known.rank.0);
+        let is_strong = evidence.is_strong(call);
         let binding = known.iter().filter(|known| !is_contested || is_same(known)).filter(|known| {
             let before = known.since.tick < call.invoked.tick;
             let old = known.since.at + COPY_AGE_MAX < call.invoked.at;
             // A copy that shows what a client has seen answers it, whatever others of its region know.
             let ours = known.region == call.region && token.is_none();
-            before && (ours || home == Some(call.region) || old)
+            before && (is_strong || ours || home == Some(call.region) || old)
         });
         let mut binding = binding.peekable();
         if binding.peek().is_none() {
@@ -70,7 +71,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
             reuses_id || !known.is_durable && evidence.is_undone(call, key, known.rank)
         });
         if !undone.is_empty() {
-            findings.coverage.count("exempt: reads that miss a write before its reconciliation");
+            findings.coverage.exempt(exemptions::UNRECONCILED_WRITE);
         }
         if let Some(floor) = missed.into_iter().max_by_key(|known| known.rank)
             && !evidence.excuses_old_read(call, key, answer.is_none(), findings)
@@ -82,6 +83,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
                 call.region, call.invoked.at, floor.rank, floor.region, floor.since.at
             ));
         }
+        findings.coverage.add("reads abroad judged as strong", u64::from(is_strong && home != Some(call.region)));
         findings.coverage.count(if home == Some(call.region) { "reads at home judged" } else { "reads abroad judged" });
     }
 }

@@ -1,7 +1,7 @@
 //! A client that passes along what it has seen is shown no less, in whatever region it asks.
 
 use super::{Evidence, Findings};
-use crate::regions::history::Asked;
+use crate::{exemptions, regions::history::Asked};
 
 /// Compares each read with what the client had passed along.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
@@ -15,11 +15,11 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         }
         let is_same = answer.as_ref().is_some_and(|view| view.incarnation == token.incarnation);
         if evidence.is_undone(call, key, floor) {
-            findings.coverage.count("exempt: tokens of writes that were not reconciled yet");
+            findings.coverage.exempt(exemptions::UNRECONCILED_TOKEN);
         } else if evidence.is_split_brain(call, key) {
-            findings.coverage.count("exempt: reads during a split brain");
+            findings.coverage.exempt(exemptions::SPLIT_BRAIN);
         } else if !is_same && evidence.is_contested(key) {
-            findings.coverage.count("exempt: tokens of ids that several regions created");
+            findings.coverage.exempt(exemptions::CONTESTED_TOKEN);
         } else {
             findings.report(format!(
                 "call {number} in region {} at {:?}: read {answer:?} of {key:?} after {floor:?} was passed along",

@@ -8,6 +8,7 @@ mod lost_gifts;
 mod missed_failback;
 mod overtaken_pages;
 mod revocations;
+mod stale_replica;
 mod two_regions;
 mod unnoticed;
 mod weeks_away;
@@ -55,6 +56,7 @@ pub async fn play(scene: Scene, regions: Arc<Regions>, over: Duration) {
         Scene::MissedFailback => missed_failback::play(player).await,
         Scene::OneLink => unnoticed::cut_one_link(player).await,
         Scene::Failback => unnoticed::fail_back(player).await,
+        Scene::StaleReplica => stale_replica::play(player).await,
         _of_a_region_alone => {}
     }
 }

@@ -1,0 +1,72 @@
+//! What depends on the run's consistency setting: see `docs/consistency.md`.
+
+use super::{Evidence, Nature};
+use crate::{
+    plan::{Losses, Staying},
+    regions::{
+        areas::area,
+        history::{Asked, Call},
+        reference::Change,
+        samples::SAMPLE_EVERY,
+    },
+};
+use sojourn_cluster::region::remote::staleness::LOST_AFTER;
+use sojourn_core::{Key, key_leases::LEASE_MS, policy::Consistency};
+use std::time::Duration;
+
+/// How long a region is silent before lookups go on without it, under automatic failover.
+const SILENT_AFTER: Duration = Duration::from_secs(2);
+
+/// How long the result of a lookup or a remote read may be reused.
+pub const KEY_LEASE: Duration = Duration::from_millis(LEASE_MS);
+
+impl Evidence<'_> {
+    fn is_configured(&self, at: Duration) -> bool {
+        self.regions.samples.lock().configured_at.is_some_and(|since| since <= at)
+    }
+
+    /// Whether a read has to see every acknowledged write, in whichever region.
+    pub fn is_strong(&self, call: &Call) -> bool {
+        self.regions.plan.consistency() == Consistency::Strong && self.is_configured(call.invoked.at)
+    }
+
+    /// Whether logouts wait for another region, and lookups do not wait for a silent one.
+    fn anticipates_failover(&self) -> bool {
+        self.regions.plan.losses() == Losses::Automatic && self.regions.plan.consistency() != Consistency::Bounded
+    }
+
+    /// Whether this delete is acknowledged only once it would survive a failover.
+    pub fn confirms_logout(&self, key: &Key, delete: &Change) -> bool {
+        let mut others = self.regions.all.iter().map(|world| world.seat.region).filter(|it| *it != delete.by.region);
+        let has_successor =
+            self.regions.plan.staying() == Staying::Never || others.any(|other| area(other) == area(delete.by.home));
+        let session = self.reference.history(key).iter().rfind(|change| Some(change.rank()) == delete.base);
+        self.anticipates_failover()
+            && self.is_configured(delete.by.at)
+            && has_successor
+            && session.is_some_and(|session| session.lives() && !session.record.is_brief())
+    }
+
+    /// Whether a lookup may have gone on without the region that created a key, which had not replicated it to the caller's.
+    pub fn is_only_in_silent_region(&self, call: &Call, key: &Key) -> bool {
+        let has_token = matches!(call.asked, Asked::Read { token: Some(_), .. });
+        let has_arrived = self
+            .reference
+            .arrivals
+            .get(&(call.region, key.clone()))
+            .is_some_and(|at| *at + SAMPLE_EVERY < call.invoked.at);
+        let Some(ended) = call.ended else { return false };
+        if has_token || has_arrived || matches!(self.nature(key), Some(Nature::Minted | Nature::Owned)) {
+            return false;
+        }
+        let silence = if self.anticipates_failover() { SILENT_AFTER } else { LOST_AFTER } - 2 * SAMPLE_EVERY;
+        let looked_up = call.invoked.at.saturating_sub(KEY_LEASE + SAMPLE_EVERY)..=ended.at + SAMPLE_EVERY;
+        let creations = || self.reference.history(key).iter().filter(|change| change.base.is_none());
+        self.regions.samples.lock().lags.iter().any(|(at, region, from, lag)| {
+            *region == call.region
+                && *lag >= silence
+                && looked_up.contains(at)
+                && creations().any(|created| created.by.region == *from)
+        })
+    }
+}
