@@ -7,8 +7,11 @@
 //! `reference` and `oracles` judge it. What everyday faults do not bring about is played in `scenes`; `scene` says in which runs.
 //! `regions` runs several of them as one world, `seat` says which one a region is. `runner` plays many seeds, `every_kind` and `soak`
 //! those of all kinds of worlds, `prove` those in which one of the `bugs` is planted. Start at [`run_seed`].
+//!
+//! `availability` has runs of its own, which check that users are served.
 
 mod asking;
+mod availability;
 mod boot;
 mod bugs;
 mod client;
@@ -85,7 +88,7 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { plan, violations, coverage: _, trace: (hash, events), lasted } = self;
         writeln!(f, "seed {}: trace {hash:016x}, {events} events in {:.1} s", plan.seed, lasted.as_secs_f64())?;
-        if plan.regions > 1 {
+        if plan.regions > 1 && !plan.availability {
             writeln!(
                 f,
                 "  consistency {:?}, failover {:?}, scenario {:?}",
@@ -120,8 +123,13 @@ fn catch_panics() {
 pub fn run_seed(plan: &Plan) -> std::io::Result<Report> {
     tasks::simulate(plan.seed);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build()?;
-    let mut report =
-        runtime.block_on(async { if plan.regions > 1 { regions::play(plan).await } else { play(plan).await } });
+    let mut report = runtime.block_on(async {
+        match plan.regions {
+            _ if plan.availability => availability::play(plan).await,
+            1 => play(plan).await,
+            _ => regions::play(plan).await,
+        }
+    });
     drop(runtime);
     // Whatever is left of a node has its machine's clock.
     let left = clock::left_on_this_thread();

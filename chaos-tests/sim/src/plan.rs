@@ -1,6 +1,7 @@
 //! What one run is made of: a seed and the few things that are not drawn from it.
 
 use super::{
+    availability::{Fault, prove::PLANTED},
     bugs,
     scene::{self, Scene, Stage},
 };
@@ -57,6 +58,10 @@ pub struct Plan {
     pub stress: Option<&'static str>,
     /// Whether every event is printed.
     pub print: bool,
+    /// Whether it is a run of the availability oracle, which draws its own cluster and workload.
+    pub availability: bool,
+    /// Overrides the fault that such a run draws.
+    pub fault: Option<Fault>,
 }
 
 /// The consistency settings by name.
@@ -97,6 +102,9 @@ impl Plan {
 
     /// The bugs that are planted.
     pub fn plants(&self) -> PlantedBugs {
+        if self.availability {
+            return PlantedBugs::of(PLANTED.into_iter().filter(|bug| self.plant == Some(bug.0)).map(|bug| bug.1));
+        }
         let planted = bugs::BUGS.into_iter().filter(|(name, ..)| self.plant == Some(name)).map(|(.., bug)| bug);
         PlantedBugs::of(planted.chain((!self.has_detours()).then_some(Bug::NoDetours)))
     }
@@ -111,6 +119,7 @@ impl Plan {
     pub fn scene(&self) -> Option<Scene> {
         let stage = Stage::of(self.regions, self.losses, self.areas);
         match self.stress {
+            _ if self.availability => None,
             Some(fault) => scene::of(fault).filter(|(_, of)| *of == stage).map(|(scene, _)| scene),
             None if self.migrates => None,
             // Then regions are lost at random.
@@ -237,7 +246,7 @@ impl Plan {
     /// Whether hashes are so large that they are replicated as edits, and travel in pages and fragments of a few KiB.
     pub fn has_large_sessions(&self) -> bool {
         let is_everyday = self.plant.is_none() && self.stress.is_none() && self.scene().is_none();
-        self.regions > 1 && is_everyday && self.draws("large sessions", 1, 3)
+        self.regions > 1 && !self.availability && is_everyday && self.draws("large sessions", 1, 3)
     }
 
     /// How many old stores a migration has. If several, the first regions have one each.
@@ -287,9 +296,28 @@ impl Plan {
 impl fmt::Display for Plan {
     /// The command that repeats the run.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { seed, nodes, regions, faults, losses, areas, consistency, race, migrates, plant, stress, print: _ } =
-            self;
+        let Self {
+            seed,
+            nodes,
+            regions,
+            faults,
+            losses,
+            areas,
+            consistency,
+            race,
+            migrates,
+            plant,
+            stress,
+            print: _,
+            availability,
+            fault,
+        } = self;
         write!(f, "cargo sim --seed {seed} ")?;
+        if *availability {
+            f.write_str("--availability")?;
+            fault.map_or(Ok(()), |fault| write!(f, " --fault {fault}"))?;
+            return plant.map_or(Ok(()), |plant| write!(f, " --plant {plant}"));
+        }
         match regions {
             1 => write!(f, "--nodes {nodes}")?,
             _ => write!(f, "--regions {regions}")?,

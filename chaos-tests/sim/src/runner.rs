@@ -1,7 +1,7 @@
 //! Runs many seeds, says what failed and how to repeat it, and whether the seeds reached what they are for.
 
 use super::{
-    Plan, Report,
+    Plan, Report, availability,
     bugs::BUGS,
     catch_panics,
     coverage::Coverage,
@@ -85,6 +85,12 @@ pub struct SimArgs {
     /// Migrates a namespace from a simulated store and back, while users in all regions log in, save and log out.
     #[arg(long, requires = "regions", conflicts_with_all = ["race", "areas"])]
     pub(super) migration: bool,
+    /// Checks that users are served: three regions, Redis clients that never retry, and one fault or none.
+    #[arg(long, conflicts_with_all = ["regions", "losses", "nodes", "stress", "seconds"])]
+    pub(super) availability: bool,
+    /// The fault of these runs. By default each seed draws one.
+    #[arg(long, requires = "availability")]
+    fault: Option<availability::Fault>,
     /// How long faults go on in each run, in seconds of virtual time.
     #[arg(long, default_value_t = 8)]
     pub(super) seconds: u64,
@@ -118,7 +124,13 @@ impl SimArgs {
         let nodes = self.nodes.unwrap_or(if seed.is_multiple_of(8) { 5 } else { 3 });
         let faults = Duration::from_secs(self.seconds);
         let several = if plan::needs_five(stress) { REGIONS_MAX } else { self.regions };
-        let regions = if self.regions > 1 { several } else { 1 };
+        let regions = if self.availability {
+            3
+        } else if self.regions > 1 {
+            several
+        } else {
+            1
+        };
         let (losses, areas) = (self.losses, self.areas && regions > 1);
         let (consistency, race) = (self.consistency, self.race);
         let migrates = self.migration && regions > 1;
@@ -135,6 +147,8 @@ impl SimArgs {
             plant,
             stress,
             print: self.trace,
+            availability: self.availability,
+            fault: self.fault,
         };
         let regions = if plan.scene() == Some(Scene::TwoRegions) { 2 } else { regions };
         Plan { regions, ..plan }
@@ -175,6 +189,9 @@ impl SimArgs {
 #[allow(clippy::print_stdout)]
 pub fn run(args: &SimArgs) -> anyhow::Result<()> {
     catch_panics();
+    if args.prove && args.availability {
+        return availability::prove::run(args, args.first_seed);
+    }
     if args.prove {
         return prove::all(args, args.first_seed);
     }
@@ -259,6 +276,7 @@ fn consistency(name: &str) -> Result<Consistency, &'static str> {
 /// The bug called `name`.
 fn known(name: &str) -> anyhow::Result<&'static str> {
     let usual = BUGS.into_iter().map(|(bug, ..)| bug).filter(|bug| scene::of(bug).is_none());
+    let usual = usual.chain(availability::prove::PLANTED.map(|(bug, ..)| bug));
     let all: Vec<&'static str> = usual.chain(SCENES.map(|(fault, ..)| fault)).collect();
     let bug = all.iter().copied().find(|known| *known == name);
     bug.with_context(|| format!("no bug called {name} can be planted; there are: {}", all.join(", ")))
@@ -427,7 +445,7 @@ fn demand(args: &SimArgs, coverage: &Coverage, runs: u64) -> anyhow::Result<()> 
         Stage::Areas => (&DEMANDED_OF_AREAS[..], &[][..], RUNS_OF_LOSSES_DEMANDED),
         Stage::World => (&DEMANDED_OF_WORLDS[..], &[][..], RUNS_DEMANDED),
     };
-    if runs < runs_min {
+    if runs < runs_min || args.availability {
         return Ok(());
     }
     // A third of the runs play a scene and meet few other faults.

@@ -59,6 +59,8 @@ pub struct Abroad {
     pub founding: ControlOptions,
     /// The stores from which a namespace is migrated, if one is.
     pub old_stores: Option<SimulatedStores>,
+    /// Whether tombstone collection and anti-entropy run as seldom as in production.
+    pub has_default_intervals: bool,
 }
 
 /// What a node has of the other regions, as long as it lives.
@@ -110,7 +112,11 @@ impl Seat {
         let number = RemoteRoster::number(self.region, node);
         let network = abroad.network.node(number);
         let gate = WorldConnector::over(env, abroad.neighbours.clone(), abroad.bounds, |_| Arc::new(network));
-        let gate = gate.sweeping_every(SWEEP_EVERY).comparing_every(COMPARE_EVERY);
+        let gate = if abroad.has_default_intervals {
+            gate
+        } else {
+            gate.sweeping_every(SWEEP_EVERY).comparing_every(COMPARE_EVERY)
+        };
         let receiver = Arc::new(Porch {
             frames: gate.receiver(),
             questions,

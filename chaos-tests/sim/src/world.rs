@@ -542,6 +542,11 @@ impl World {
                 ..ProposerOptions::default()
             },
         };
+        if self.plan.availability {
+            // Frequent checkpoints only cost time there.
+            let group = &mut options.group;
+            (group.snapshot_entries, group.keep_entries, group.unsaved_age_max) = (1_000, 250, Duration::from_secs(30));
+        }
         let mut rpc = RpcOptions::default();
         if self.plan.has_large_sessions() {
             (rpc.page_bytes, options.proposer.entry_bytes_max) = (PART_BYTES, 2 * PART_BYTES);

@@ -138,6 +138,7 @@ impl Regions {
                 founding,
                 contacts: contacts.clone(),
                 old_stores: plan.migrates.then(|| migration.simulated()),
+                has_default_intervals: false,
             };
             let shards = rng.random_range(1..=2);
             let seat = Seat {

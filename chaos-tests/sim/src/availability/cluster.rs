@@ -1,0 +1,172 @@
+//! Starts three regions of three nodes with automatic failover and the default lease.
+
+use super::scenario::{Fault, NODES_PER_REGION, Node, REGIONS, Scenario, seconds};
+use crate::{
+    Plan,
+    clock::Suspended,
+    faults,
+    regions::contacts::Contacts,
+    seat::{Abroad, Seat},
+    world::{Running, World},
+};
+use parking_lot::Mutex;
+use rand::rngs::StdRng;
+use sojourn_cluster::{
+    region::backend::Backend,
+    world::{Neighbour, StreamBounds, control::ControlOptions},
+};
+use sojourn_consensus::peers::{
+    RemoteRoster,
+    simulated::{SimulatedNetwork, Weather},
+};
+use sojourn_core::{
+    NamespaceId, NodeId, RegionId,
+    control::{ControlCommand, FailoverMode},
+    lease::LEASE_MS_DEFAULT,
+    minted_ids::MintKey,
+    policy::Policy,
+};
+use sojourn_resp::{RespOptions, Server};
+use sojourn_storage::env::Life;
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
+use tokio::{io::DuplexStream, time::sleep};
+
+/// The lease of [`Fault::ShorterLease`].
+pub const SHORT_LEASE_MS: u64 = 4_000;
+
+/// How much longer than the delay a frame may take.
+pub const JITTER: Duration = Duration::from_millis(2);
+
+/// Never bound: connections are in memory.
+const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 6_379);
+
+pub struct Cluster {
+    pub regions: Vec<Arc<World>>,
+    pub wan: SimulatedNetwork,
+    /// The Redis endpoint of each process.
+    servers: Mutex<BTreeMap<Node, (Life, Arc<Server>)>>,
+}
+
+impl Node {
+    pub fn all() -> impl Iterator<Item = Self> {
+        (0..REGIONS.len()).flat_map(Self::all_in)
+    }
+
+    pub fn all_in(region: usize) -> impl Iterator<Item = Self> {
+        (0..NODES_PER_REGION).map(move |machine| Self { region, machine })
+    }
+
+    /// Its number in the network between regions, and in the control group.
+    pub fn id(self) -> NodeId {
+        RemoteRoster::number(RegionId(self.region as u16), NodeId(self.machine as u64 + 1))
+    }
+}
+
+impl Cluster {
+    pub fn start(plan: &Plan, scenario: &Scenario, rng: &mut StdRng) -> Self {
+        let (wan, consistency) = (SimulatedNetwork::far(), scenario.consistency);
+        let neighbour = |region: usize| {
+            let entrances = Node::all_in(region).map(|node| node.id().0.to_string()).collect();
+            (RegionId(region as u16), Neighbour { name: REGIONS[region].to_owned(), entrances })
+        };
+        let regions = REGIONS.into_iter().enumerate().map(|(region, name)| {
+            let abroad = Abroad {
+                network: wan.clone(),
+                contacts: Contacts::start(),
+                neighbours: (0..REGIONS.len()).filter(|other| *other != region).map(neighbour).collect(),
+                bounds: StreamBounds::default(),
+                mint_key: MintKey::new([7; 32]),
+                founding: ControlOptions { failover: FailoverMode::Automatic, lease_ms: LEASE_MS_DEFAULT, consistency },
+                old_stores: None,
+                has_default_intervals: true,
+            };
+            let seat = Seat {
+                region: RegionId(region as u16),
+                name: name.to_owned(),
+                nodes: NODES_PER_REGION as u64,
+                shards: scenario.shards,
+                abroad: Some(Arc::new(abroad)),
+            };
+            let world = faults::set_up(plan, seat, Suspended::default(), rng);
+            faults::calm(&world);
+            faults::switch_on(&world, 50, rng);
+            world
+        });
+        let cluster = Self { regions: regions.collect(), wan, servers: Mutex::default() };
+        cluster.set_delay(scenario.delay);
+        cluster
+    }
+
+    pub fn set_delay(&self, one_way: Duration) {
+        let [delay_us_min, delay_us_max] = [one_way, one_way + JITTER].map(|delay| delay.as_micros() as u64);
+        self.wan.set_weather(Weather { delay_us_min, delay_us_max, ..Weather::default() });
+    }
+
+    pub fn running(&self, node: Node) -> Option<Running> {
+        self.regions[node.region].running(node.machine)
+    }
+
+    /// Opens a Redis connection to a node, unless it is down.
+    pub fn connect(&self, node: Node) -> Option<DuplexStream> {
+        let (running, mut servers) = (self.running(node)?, self.servers.lock());
+        servers.retain(|_, (life, _)| !life.has_ended());
+        let (life, server) = servers.entry(node).or_insert_with(|| {
+            (running.life, Server::new(Arc::new(running.node.pipeline()), RespOptions::default(), ADDRESS))
+        });
+        // Large enough that a client never waits to send.
+        let (ours, theirs) = tokio::io::duplex(1 << 20);
+        let (client, serving) = server.connect(theirs, ADDRESS, None);
+        client.runs_in(life.spawn(serving).abort_handle());
+        Some(ours)
+    }
+
+    /// Waits until all nodes vote and have the scenario's settings. Returns the control group's leader.
+    pub async fn until_ready(&self, scenario: &Scenario) -> Node {
+        self.until_bootstrapped().await;
+        while self.configure(scenario).await.is_none() {
+            sleep(seconds(1)).await;
+        }
+        // Shards log the other regions' epochs and wait out inherited key leases, and leases of the old length end.
+        sleep(seconds(12)).await;
+        self.until_bootstrapped().await
+    }
+
+    async fn until_bootstrapped(&self) -> Node {
+        loop {
+            match self.control_leader().await {
+                Some(leader) => return leader,
+                None => sleep(seconds(1)).await,
+            }
+        }
+    }
+
+    /// `None` until the control group is complete and all regions hold leases.
+    async fn control_leader(&self) -> Option<Node> {
+        let running = self.running(Node::default())?;
+        let control = running.control?;
+        let view = running.life.spawn(async move { control.view().await }).await.ok()?;
+        let (state, figures) = view.state.zip(view.figures)?;
+        let is_complete = Node::all().all(|node| figures.voters.contains(&node.id()));
+        let is_ready = is_complete && state.regions.keys().all(|region| state.is_leased(*region));
+        Node::all().find(|node| is_ready && node.id() == figures.leader)
+    }
+
+    async fn configure(&self, scenario: &Scenario) -> Option<()> {
+        let running = self.running(Node::default())?;
+        if scenario.is_ack_geo {
+            let namespace = running.node.region().namespaces.get(&NamespaceId(0))?.clone();
+            let policy = Box::new(Policy { ack_regions: 1, ..namespace.policy });
+            running.propose(ControlCommand::SetNamespace { name: namespace.name, over: None, policy }).await?.ok()?;
+        }
+        if scenario.fault == Fault::ShorterLease {
+            let shorten = ControlCommand::SetFailover { mode: FailoverMode::Automatic, lease_ms: SHORT_LEASE_MS };
+            running.propose(shorten).await?.ok()?;
+        }
+        Some(())
+    }
+}

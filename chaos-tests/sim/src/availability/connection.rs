@@ -1,0 +1,162 @@
+//! A Redis connection that pipelines, never retries, and has every reply judged.
+
+use super::{
+    Run, contract,
+    request::{Home, Operation, Request},
+    scenario::{NODES_PER_REGION, Node, seconds},
+};
+use parking_lot::Mutex;
+use sojourn_storage::env::tasks;
+use std::{collections::VecDeque, sync::Arc, time::Duration};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt, DuplexStream},
+    sync::{mpsc, oneshot},
+};
+
+/// How long a client waits for the next reply before it connects to another node.
+const REPLY_TIMEOUT: Duration = seconds(12);
+
+/// The values in a reply, flattened; nil is the empty string.
+pub type Reply = Vec<String>;
+
+struct Call {
+    request: Request,
+    words: Vec<String>,
+    reply: oneshot::Sender<Reply>,
+}
+
+pub struct Connection {
+    run: Arc<Run>,
+    region: usize,
+    is_multiplexed: bool,
+    /// The machine, and the queue of the task that talks to it.
+    link: Mutex<(usize, Option<mpsc::UnboundedSender<Call>>)>,
+}
+
+impl Connection {
+    /// One user's own connection to some node of a region.
+    pub fn new(run: &Arc<Run>, region: usize) -> Self {
+        let link = Mutex::new((run.random(0..NODES_PER_REGION), None));
+        Self { run: run.clone(), region, is_multiplexed: false, link }
+    }
+
+    /// A connection for all users of an application.
+    pub fn multiplexed(run: &Arc<Run>, region: usize) -> Self {
+        Self { is_multiplexed: true, ..Self::new(run, region) }
+    }
+
+    /// Sends a command whose words have no spaces. See [`Self::send_words`].
+    pub fn send(&self, operation: Operation, home: Home, command: &str) -> impl Future<Output = Option<Reply>> + use<> {
+        self.send_words(operation, home, command.split(' ').map(str::to_owned).collect())
+    }
+
+    /// Sends a command at once, in one write with those that follow before the caller waits. `None` if it fails.
+    pub fn send_words(
+        &self,
+        operation: Operation,
+        home: Home,
+        words: Vec<String>,
+    ) -> impl Future<Output = Option<Reply>> + use<> {
+        let ((reply, replied), sent, is_multiplexed) = (oneshot::channel(), self.run.now(), self.is_multiplexed);
+        if let Some((node, calls)) = self.open() {
+            let request = Request { is_multiplexed, ..Request::new(operation, home, node, sent) };
+            drop(calls.send(Call { request, words, reply }));
+        }
+        async { replied.await.ok() }
+    }
+
+    /// Moves on to the next node if the connection has broken. `None` if all nodes of the region are down.
+    fn open(&self) -> Option<(Node, mpsc::UnboundedSender<Call>)> {
+        let (machine, calls) = &mut *self.link.lock();
+        if calls.as_ref().is_none_or(mpsc::UnboundedSender::is_closed) {
+            let stream = (0..NODES_PER_REGION).find_map(|_| {
+                *machine = (*machine + 1) % NODES_PER_REGION;
+                self.run.cluster.connect(Node { region: self.region, machine: *machine })
+            })?;
+            let (sender, receiver) = mpsc::unbounded_channel();
+            drop(tasks::spawn(serve(self.run.clone(), stream, receiver)));
+            *calls = Some(sender);
+        }
+        Some((Node { region: self.region, machine: *machine }, calls.clone()?))
+    }
+}
+
+async fn serve(run: Arc<Run>, mut stream: DuplexStream, mut calls: mpsc::UnboundedReceiver<Call>) {
+    let (mut waiting, mut input, mut new) = (VecDeque::<Call>::new(), Vec::new(), Vec::new());
+    let error = loop {
+        let due = waiting.front().map(|call| call.request.first_in_line + REPLY_TIMEOUT);
+        tokio::select! {
+            biased;
+            count = calls.recv_many(&mut new, usize::MAX) => {
+                let packed = |call: &Call| redis::Cmd::new().arg(&call.words).get_packed_command();
+                let bytes = Vec::from_iter(new.iter().flat_map(packed));
+                let mut round_trips = 0;
+                for Call { request, .. } in new.iter_mut().rev() {
+                    request.later_round_trips = round_trips;
+                    round_trips += request.round_trips(&run.scenario);
+                }
+                waiting.extend(new.drain(..));
+                if count == 0 || stream.write_all(&bytes).await.is_err() {
+                    break "connection closed";
+                }
+            }
+            read = stream.read_buf(&mut input) => if !matches!(read, Ok(1..)) {
+                break "connection closed";
+            },
+            () = run.until(due.unwrap_or_default()), if due.is_some() => break "no reply",
+        }
+        while let Some(reply) = take_reply(&mut input) {
+            finish_first(&run, &mut waiting, reply);
+        }
+    };
+    while !waiting.is_empty() {
+        finish_first(&run, &mut waiting, Err(error.to_owned()));
+    }
+}
+
+fn finish_first(run: &Run, waiting: &mut VecDeque<Call>, result: Result<Reply, String>) {
+    let Some(Call { request, words, reply }) = waiting.pop_front() else { return };
+    if let Some(next) = waiting.front_mut() {
+        next.request.first_in_line = run.now();
+    }
+    check(run, request, &words.join(" "), &result);
+    if let Ok(values) = result {
+        drop(reply.send(values));
+    }
+}
+
+/// Judges a request that has just ended.
+pub fn check(run: &Run, request: Request, command: &str, result: &Result<Reply, String>) {
+    let request = Request { ended: run.now(), error: result.as_ref().err().cloned(), ..request };
+    let (queued, took) = (request.first_in_line - request.sent, request.ended - request.first_in_line);
+    let details = format!("{command} on {} took {took:.0?} after {queued:.0?} in line: {result:?}", request.node);
+    run.ledger.note(format_args!("{details}"));
+    run.ledger.count(format!("requests judged: {:?}", request.operation));
+    if let Some(symptom) = contract::judge(&run.scenario, &request) {
+        run.report(symptom, details);
+    }
+}
+
+/// Removes the first reply from `input`, if it is complete. No value of the workload has a line break.
+fn take_reply(input: &mut Vec<u8>) -> Option<Result<Reply, String>> {
+    let mut rest = std::str::from_utf8(input).ok()?;
+    let mut next_line = || {
+        let (line, after) = rest.split_once("\r\n")?;
+        rest = after;
+        Some(line)
+    };
+    let (mut values, mut missing) = (Vec::new(), 1);
+    while missing > 0 {
+        missing -= 1;
+        match next_line()?.split_at_checked(1)? {
+            ("*" | "$", "-1") => values.push(Ok(String::new())),
+            ("*", count) => missing += count.parse::<usize>().ok()?,
+            ("$", _length) => values.push(Ok(next_line()?.to_owned())),
+            ("-", error) => values.push(Err(error.to_owned())),
+            (_simple, text) => values.push(Ok(text.to_owned())),
+        }
+    }
+    let used = input.len() - rest.len();
+    input.drain(..used);
+    Some(values.into_iter().collect())
+}

@@ -1,0 +1,157 @@
+//! The availability oracle: every error, and every wait beyond the cost table, needs a fault that affects the request's keys.
+//! `docs/testing.md` has the contract as a table.
+
+use super::{
+    cluster::JITTER,
+    finding::Symptom,
+    request::{Exposure, Operation, Request},
+    scenario::{DELAY_MAX, Fault, Scenario, seconds},
+};
+use sojourn_core::policy::Consistency;
+use std::{ops::Range, time::Duration};
+
+/// For the work within regions. Less than a round trip, so that one too many is noticed.
+const LOCAL_WORK: Duration = Duration::from_millis(120);
+
+/// One shard election.
+const ELECTION: Duration = seconds(2);
+
+/// The longest documented wait for the key leases of an unreachable region.
+const KEY_LEASES: Duration = Duration::from_millis(3_200);
+
+/// How long a region that returns may take to start and to catch up.
+pub const CATCH_UP: Duration = seconds(15);
+
+/// How soon after that it is local again.
+pub const FAILBACK: Duration = seconds(120);
+
+/// How long a silent region may hold up a shared connection, beyond the usual round trips of those in line.
+const BLOCKED_MAX: Duration = seconds(1);
+
+/// What a fault excuses.
+#[derive(Default)]
+struct Allowance {
+    round_trips: u32,
+    wait: Duration,
+    error: bool,
+}
+
+const ANYTHING: Allowance = Allowance { round_trips: 0, wait: seconds(3_600), error: true };
+
+pub fn judge<'a>(scenario: &Scenario, request: &'a Request) -> Option<Symptom<'a>> {
+    let (exposure, outage) = (request.exposure(scenario), scenario.outage_before(request.ended));
+    // Frames that were sent before the delay fell are still on their way.
+    let is_delayed = |outage: &Range<Duration>| request.sent < outage.end + 2 * DELAY_MAX;
+    let is_delayed = scenario.fault == Fault::DelayJump && outage.as_ref().is_some_and(is_delayed);
+    let round_trip = 2 * (JITTER + if is_delayed { DELAY_MAX } else { scenario.delay });
+    let allowed = outage.map(|outage| allowance(scenario, request, exposure, &outage)).unwrap_or_default();
+    let budget = LOCAL_WORK + round_trip * (request.round_trips(scenario) + allowed.round_trips) + allowed.wait;
+    if request.error.is_some() && !allowed.error || request.ended - request.first_in_line > budget {
+        return Some(Symptom::Unserved(request, exposure));
+    }
+    let election = if scenario.fault.is_of_one_node() { ELECTION } else { Duration::ZERO };
+    let is_blocked = request.first_in_line - request.sent > BLOCKED_MAX + election + 4 * round_trip;
+    (is_blocked && request.is_multiplexed && exposure == Exposure::Unrelated).then_some(Symptom::BlockedConnection)
+}
+
+fn allowance(scenario: &Scenario, request: &Request, exposure: Exposure, outage: &Range<Duration>) -> Allowance {
+    let left_until = |time: Duration| time.saturating_sub(request.first_in_line);
+    match (scenario.fault, scenario.fault.failover_within()) {
+        // Replicas and read leases grow too old on the way, so what they answer otherwise is forwarded.
+        (Fault::DelayJump, _) => {
+            let uses_replicas =
+                matches!(request.operation, Operation::RepeatedRead | Operation::Login | Operation::Lookup);
+            Allowance { round_trips: uses_replicas.into(), ..Allowance::default() }
+        }
+        _ if exposure == Exposure::Unrelated => Allowance::default(),
+        (Fault::NodeKilled | Fault::NodeFrozen, _) if request.node == scenario.victim => ANYTHING,
+        // A new leader recalls the key leases of its predecessor, also when leaders are rebalanced later.
+        (Fault::NodeKilled | Fault::NodeFrozen, _) => {
+            Allowance { round_trips: 2, wait: left_until(outage.start + ELECTION), error: false }
+        }
+        (_, Some(within)) => of_lost_region(scenario, request, exposure, (outage, within)),
+        (_brief, None) if request.sent > outage.end + ELECTION + KEY_LEASES => Allowance::default(),
+        (_brief, None) => Allowance {
+            round_trips: 2,
+            wait: left_until(outage.end + ELECTION),
+            // A confirmation by another region is awaited for 1.5 s only.
+            error: request.failed_with("NOREPLICAS") || request.is_multiplexed && exposure != Exposure::Inside,
+        },
+    }
+}
+
+fn of_lost_region(
+    scenario: &Scenario,
+    request: &Request,
+    exposure: Exposure,
+    (outage, failover_within): (&Range<Duration>, Duration),
+) -> Allowance {
+    let (failed_over, caught_up) = (outage.start + failover_within, outage.end + CATCH_UP);
+    let is_failing_over = request.sent < failed_over;
+    match exposure {
+        _ if request.sent > caught_up + FAILBACK => Allowance::default(),
+        Exposure::Inside if request.sent < caught_up => ANYTHING,
+        // Its requests go to the acting primary, whose key leases it has to get or give up.
+        Exposure::Inside => Allowance { round_trips: 2, ..Allowance::default() },
+        _ if is_failing_over && scenario.fault.is_partial() => ANYTHING,
+        _ if is_failing_over => Allowance {
+            round_trips: 1,
+            wait: if exposure == Exposure::Dependent {
+                (failed_over - request.sent).max(KEY_LEASES)
+            } else {
+                KEY_LEASES
+            },
+            // In `bounded`, lookups fail until the failover.
+            error: request.is_multiplexed
+                || exposure == Exposure::Coordinating && scenario.consistency == Consistency::Bounded,
+        },
+        // The successor has inherited key leases, and a region that flaps keeps getting new ones.
+        _ if request.sent < failed_over + KEY_LEASES || scenario.fault == Fault::Flapping => {
+            Allowance { round_trips: 1, wait: KEY_LEASES, error: false }
+        }
+        // The returning region's users now share their keys with the acting primary.
+        Exposure::Dependent if request.ended > outage.end => Allowance { round_trips: 1, ..Allowance::default() },
+        _ => Allowance::default(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::availability::{request::Home, scenario::Node};
+
+    /// Whether a read in na of a session of `home` passes. It is sent at `second`, and eu has the fault from second 10 on.
+    fn passes(fault: Fault, home: usize, second: u64, (took_ms, error): (u64, Option<&str>)) -> bool {
+        let scenario = Scenario {
+            consistency: Consistency::Strong,
+            is_ack_geo: false,
+            delay: Duration::from_millis(80),
+            shards: 1,
+            fault,
+            fault_at: seconds(10),
+            heals: false,
+            victim: Node { region: 1, machine: 0 },
+            control_leader: Node::default(),
+        };
+        let request = Request {
+            ended: seconds(second) + Duration::from_millis(took_ms),
+            error: error.map(str::to_owned),
+            ..Request::new(Operation::Read, Home::In(home), Node::default(), seconds(second))
+        };
+        judge(&scenario, &request).is_none()
+    }
+
+    #[test]
+    fn one_round_trip_too_many_is_noticed() {
+        assert!(passes(Fault::None, 0, 11, (5, None)) && !passes(Fault::None, 0, 11, (160, None)));
+        assert!(passes(Fault::None, 1, 11, (170, None)) && !passes(Fault::None, 1, 11, (320, None)));
+    }
+
+    #[test]
+    fn a_fault_excuses_only_its_own_keys_and_only_until_the_failover() {
+        let (waited, failed) = ((4_000, None), (1, Some("CLUSTERDOWN")));
+        assert_eq!([0, 1, 2].map(|home| passes(Fault::RegionKilled, home, 11, waited)), [false, true, false]);
+        assert!(!passes(Fault::RegionKilled, 1, 11, failed), "it has to wait");
+        assert_eq!([9, 24, 26].map(|second| passes(Fault::NoQuorum, 1, second, failed)), [false, true, false]);
+    }
+}

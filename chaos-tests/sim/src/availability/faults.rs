@@ -1,0 +1,77 @@
+//! Injects a scenario's fault, and ends it.
+
+use super::{
+    Run,
+    scenario::{DELAY_MAX, Fault, NODES_PER_REGION, Node, seconds},
+};
+use crate::{faults, world::End};
+use std::{sync::Arc, time::Duration};
+use tokio::time::{sleep, sleep_until};
+
+pub async fn inject(run: &Run) {
+    let region = &run.cluster.regions[run.scenario.victim.region];
+    for outage in run.scenario.outages() {
+        run.until(outage.start).await;
+        run.ledger.note(format_args!("FAULT {}", run.scenario.fault));
+        begin(run, outage.end).await;
+        if outage.end > run.scenario.end() {
+            return;
+        }
+        run.until(outage.end).await;
+        run.ledger.note(format_args!("HEAL"));
+        run.cluster.wan.heal();
+        run.cluster.set_delay(run.scenario.delay);
+        faults::calm(region);
+        faults::switch_on(region, 300, &mut run.rng.lock());
+    }
+}
+
+async fn begin(run: &Run, until: Duration) {
+    let Node { region, machine } = run.scenario.victim;
+    let (region, machines) = (&run.cluster.regions[region], 0..NODES_PER_REGION);
+    match run.scenario.fault {
+        Fault::None => {}
+        Fault::NodeKilled => {
+            region.end(machine, End::Process);
+        }
+        Fault::NodeFrozen => region.stop(machine, true),
+        Fault::DelayJump => run.cluster.set_delay(DELAY_MAX),
+        Fault::BriefPause | Fault::RegionFrozen => machines.for_each(|machine| region.stop(machine, true)),
+        Fault::BriefPartition | Fault::RegionPartitioned => partition(run),
+        Fault::RegionKilled | Fault::RegionReturns | Fault::SecondDeath | Fault::ShorterLease => {
+            region.end_all(End::Process);
+        }
+        Fault::NoQuorum => {
+            // Any node may be the survivor, also the control group's leader.
+            let survivor = run.random(machines.clone());
+            for machine in machines.filter(|machine| *machine != survivor) {
+                region.end(machine, End::Process);
+            }
+        }
+        Fault::StalledDisks => {
+            let until = run.began + until;
+            for machine in machines {
+                region.disk(machine).set_sync_delay(Some(Arc::new(move |_| Box::pin(sleep_until(until)))));
+            }
+        }
+        Fault::Flapping => {
+            while run.now() < until {
+                partition(run);
+                sleep(seconds(4)).await;
+                run.cluster.wan.heal();
+                sleep(seconds(2)).await;
+            }
+        }
+    }
+}
+
+/// Silently, as on the internet: no connection is reset.
+fn partition(run: &Run) {
+    let region = run.scenario.victim.region;
+    for inside in Node::all_in(region) {
+        for outside in Node::all().filter(|node| node.region != region) {
+            run.cluster.wan.hush(inside.id(), outside.id(), true);
+            run.cluster.wan.hush(outside.id(), inside.id(), true);
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Checks that users are served: three regions of three nodes, Redis clients that never retry, and one fault or none.
+//!
+//! `scenario` draws a run from its seed, `cluster` starts the nodes, `faults` injects the fault, and `workload` sends requests over a
+//! `connection`. `contract` judges every reply, and `status` what operators are shown. A finding fails the run unless it is in
+//! `expected_failures`.
+
+mod cluster;
+mod connection;
+mod contract;
+mod expected_failures;
+mod faults;
+mod finding;
+pub mod prove;
+mod request;
+mod scenario;
+mod status;
+mod workload;
+
+pub use scenario::Fault;
+
+use crate::{Plan, Report, ledger::Ledger, oracles::Findings};
+use cluster::Cluster;
+use finding::Symptom;
+use parking_lot::Mutex;
+use rand::{Rng, SeedableRng, distr::uniform::SampleRange, rngs::StdRng};
+use scenario::Scenario;
+use std::{sync::Arc, time::Duration};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+/// How long a cluster may take to bootstrap.
+const READY_WITHIN: Duration = Duration::from_secs(120);
+
+/// One run, from the moment at which its cluster is ready.
+struct Run {
+    scenario: Scenario,
+    cluster: Cluster,
+    ledger: Ledger,
+    began: Instant,
+    rng: Mutex<StdRng>,
+}
+
+impl Run {
+    fn now(&self) -> Duration {
+        self.began.elapsed()
+    }
+
+    async fn until(&self, time: Duration) {
+        sleep_until(self.began + time).await;
+    }
+
+    fn random(&self, range: impl SampleRange<usize>) -> usize {
+        self.rng.lock().random_range(range)
+    }
+
+    /// Waits for a random time in `range_ms`, and returns whether the workload goes on.
+    async fn pause(&self, range_ms: impl SampleRange<usize>) -> bool {
+        sleep(Duration::from_millis(self.random(range_ms) as u64)).await;
+        self.now() < self.scenario.end()
+    }
+
+    /// Fails the run, unless the symptom is expected. Only the first of each kind is reported.
+    fn report(&self, symptom: Symptom<'_>, details: String) {
+        let now = self.now();
+        self.ledger.note(format_args!("FINDING {symptom}: {details}"));
+        if let Some(name) = expected_failures::find(&self.scenario, now, symptom) {
+            return self.ledger.count(expected_failures::counter(name));
+        }
+        let counter = format!("unexpected: {symptom}");
+        if self.ledger.with(|book| book.coverage.times(&counter)) == 0 {
+            self.ledger.violation("availability", format!("{symptom} at {now:.2?}: {details} ({})", self.scenario));
+        }
+        self.ledger.count(counter);
+    }
+}
+
+/// Runs one plan on the calling thread's simulation.
+pub async fn play(plan: &Plan) -> Report {
+    let (mut rng, ledger) = (StdRng::seed_from_u64(plan.seed), Ledger::new(plan.print, String::new()));
+    let mut scenario = Scenario::draw(plan.fault, &mut rng);
+    let cluster = Cluster::start(plan, &scenario, &mut rng);
+    let regions = cluster.regions.clone();
+    if let Ok(control_leader) = timeout(READY_WITHIN, cluster.until_ready(&scenario)).await {
+        if rng.random() {
+            scenario.victim = control_leader;
+        }
+        scenario.control_leader = control_leader;
+        ledger.note(format_args!("READY {scenario}"));
+        ledger.count(format!("fault: {}", scenario.fault));
+        let run = Arc::new(Run { scenario, cluster, ledger: ledger.clone(), began: Instant::now(), rng: rng.into() });
+        futures::join!(faults::inject(&run), status::watch(&run), workload::run(&run));
+    } else {
+        ledger.violation("progress", format!("the cluster is not ready after {READY_WITHIN:?} ({scenario})"));
+    }
+    let mut report = Report::of(plan, &ledger, Findings::default());
+    for region in regions {
+        region.ledger.with(|book| report.violations.append(&mut book.violations));
+        region.end_all(crate::world::End::Process);
+    }
+    report
+}

@@ -1,0 +1,127 @@
+//! A request as the contract sees it: what it may cost, and which regions it needs.
+
+use super::scenario::{Node, Scenario};
+use sojourn_core::policy::Consistency::{Bounded, Local, Strong};
+use std::time::Duration;
+
+/// The rows of the cost table in `docs/consistency.md`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Operation {
+    /// Reads a key that no other region uses at the same time.
+    Read,
+    /// The same for a key that this region has read within the last second, and that nobody writes.
+    RepeatedRead,
+    /// Writes a key that no other region uses at the same time.
+    Write,
+    /// Reads a key that other regions use too.
+    SharedRead,
+    /// Writes one.
+    SharedWrite,
+    /// Reads a key that no region has.
+    Lookup,
+    /// A plain `SET` of a new key.
+    Login,
+    /// Another write of a new key.
+    Create,
+    Logout,
+    /// Takes or releases a lock that all regions compete for.
+    Lock,
+    /// Runs a script on a key that other regions use too.
+    Script,
+    /// Moves a key, by itself or to the other key of an atomic command.
+    Move,
+}
+
+/// Where the keys of a request have their home.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Home {
+    In(usize),
+    Anywhere,
+}
+
+/// How a request depends on the region with the fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exposure {
+    /// Not at all.
+    Unrelated,
+    /// That region is asked too, or may hold a key lease, but a majority is enough.
+    Coordinating,
+    /// Its keys have their home there.
+    Dependent,
+    /// The client is connected to it.
+    Inside,
+}
+
+/// One attempt. Times count from the start of the run.
+#[derive(Clone, Debug)]
+pub struct Request {
+    pub operation: Operation,
+    pub home: Home,
+    pub node: Node,
+    /// Whether its connection carries the requests of many users.
+    pub is_multiplexed: bool,
+    /// The WAN round trips of the commands that were sent in the same write, after it.
+    pub later_round_trips: u32,
+    pub sent: Duration,
+    /// When it was sent and all earlier replies on its connection had arrived.
+    pub first_in_line: Duration,
+    pub ended: Duration,
+    pub error: Option<String>,
+}
+
+impl Request {
+    pub fn new(operation: Operation, home: Home, node: Node, sent: Duration) -> Self {
+        Self {
+            operation,
+            home,
+            node,
+            is_multiplexed: false,
+            later_round_trips: 0,
+            sent,
+            first_in_line: sent,
+            ended: sent,
+            error: None,
+        }
+    }
+
+    /// The WAN round trips that it may take in a healthy cluster.
+    pub fn round_trips(&self, scenario: &Scenario) -> u32 {
+        let forward = u32::from(self.home != Home::In(self.node.region));
+        let (recall, lookup) = (u32::from(scenario.consistency == Strong), u32::from(scenario.consistency != Local));
+        let ack = u32::from(scenario.is_ack_geo);
+        match self.operation {
+            Operation::Read => forward,
+            Operation::RepeatedRead => 0,
+            Operation::Write => forward + ack,
+            Operation::SharedRead => forward + recall,
+            Operation::SharedWrite | Operation::Script => forward + recall + ack,
+            Operation::Lookup => lookup,
+            Operation::Login => ack,
+            Operation::Create => lookup + ack,
+            Operation::Logout => (forward + ack).max(u32::from(scenario.consistency != Bounded)),
+            Operation::Lock => 2 + recall + ack,
+            Operation::Move => lookup + 3 + forward + recall + 2 * ack,
+        }
+    }
+
+    pub fn exposure(&self, scenario: &Scenario) -> Exposure {
+        let victim = scenario.victim.region;
+        if self.node.region == victim {
+            Exposure::Inside
+        } else if self.home == Home::In(victim) || self.home == Home::Anywhere {
+            Exposure::Dependent
+        } else if matches!(
+            self.operation,
+            Operation::Read | Operation::RepeatedRead | Operation::Write | Operation::Logout
+        ) {
+            Exposure::Unrelated
+        } else {
+            Exposure::Coordinating
+        }
+    }
+
+    /// Whether it failed with an error that contains `text`.
+    pub fn failed_with(&self, text: &str) -> bool {
+        self.error.as_ref().is_some_and(|error| error.contains(text))
+    }
+}

@@ -1,0 +1,183 @@
+//! The settings and the fault of one run. The timeline is fixed beforehand, so the oracles are pure functions of it.
+
+use clap::ValueEnum;
+use rand::{Rng, rngs::StdRng};
+use sojourn_core::policy::Consistency;
+use std::{fmt, ops::Range, time::Duration};
+
+pub const REGIONS: [&str; 3] = ["na", "eu", "apac"];
+pub const NODES_PER_REGION: usize = 3;
+
+/// The longest one-way delay that is supported.
+pub const DELAY_MAX: Duration = Duration::from_millis(400);
+
+pub const fn seconds(count: u64) -> Duration {
+    Duration::from_secs(count)
+}
+
+/// What goes wrong in a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Fault {
+    /// Nothing, for a minute.
+    None,
+    /// One node's process is killed.
+    NodeKilled,
+    /// One node stops answering, like a lost machine.
+    NodeFrozen,
+    /// All links between regions slow down to 400 ms one way.
+    DelayJump,
+    /// A region is frozen for 2 s.
+    BriefPause,
+    /// A region is partitioned for 2 s.
+    BriefPartition,
+    /// All nodes of a region are killed.
+    RegionKilled,
+    /// All nodes of a region stop answering.
+    RegionFrozen,
+    /// A region reaches no other one.
+    RegionPartitioned,
+    /// Two of a region's three nodes are killed.
+    NoQuorum,
+    /// No disk of a region completes a sync.
+    StalledDisks,
+    /// A region is partitioned for four seconds out of six.
+    Flapping,
+    /// A region is killed, returns, and stays healthy for minutes.
+    RegionReturns,
+    /// A region is killed, returns, and is killed again before its failback.
+    SecondDeath,
+    /// A region is killed long after the lease was shortened.
+    ShorterLease,
+}
+
+impl Fault {
+    /// How soon the region has to be failed over; `None` if it must not be.
+    pub fn failover_within(self) -> Option<Duration> {
+        match self {
+            Self::None | Self::NodeKilled | Self::NodeFrozen | Self::DelayJump => None,
+            Self::BriefPause | Self::BriefPartition => None,
+            Self::RegionKilled | Self::RegionFrozen | Self::RegionPartitioned => Some(seconds(5)),
+            Self::RegionReturns | Self::SecondDeath | Self::ShorterLease => Some(seconds(5)),
+            Self::NoQuorum | Self::StalledDisks => Some(seconds(15)),
+            Self::Flapping => Some(seconds(60)),
+        }
+    }
+
+    /// Whether the region still answers, at least at times, but cannot be used.
+    pub fn is_partial(self) -> bool {
+        matches!(self, Self::NoQuorum | Self::StalledDisks | Self::Flapping)
+    }
+
+    pub fn is_of_one_node(self) -> bool {
+        matches!(self, Self::NodeKilled | Self::NodeFrozen)
+    }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.to_possible_value().ok_or(fmt::Error)?.get_name())
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Node {
+    pub region: usize,
+    pub machine: usize,
+}
+
+impl fmt::Display for Node {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", REGIONS[self.region], self.machine + 1)
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct Scenario {
+    pub consistency: Consistency,
+    pub is_ack_geo: bool,
+    /// Between regions, one way.
+    pub delay: Duration,
+    pub shards: u32,
+    pub fault: Fault,
+    pub fault_at: Duration,
+    /// Whether a lasting fault ends before the run does.
+    pub heals: bool,
+    /// The node that fails, alone or with others of its region.
+    pub victim: Node,
+    /// The control group's leader before the fault.
+    pub control_leader: Node,
+}
+
+impl Scenario {
+    /// Mostly the defaults of a new cluster. Each setting is drawn independently.
+    pub fn draw(fault: Option<Fault>, rng: &mut StdRng) -> Self {
+        let faults = Fault::value_variants();
+        let fault = fault.unwrap_or(faults[rng.random_range(0..faults.len())]);
+        Self {
+            consistency: match rng.random_range(0..8) {
+                0 => Consistency::Bounded,
+                1 => Consistency::Local,
+                _ => Consistency::Strong,
+            },
+            is_ack_geo: rng.random_ratio(1, 5),
+            delay: Duration::from_millis(if fault.is_of_one_node() && rng.random() { 250 } else { 80 }),
+            shards: rng.random_range(1..=2),
+            fault,
+            fault_at: Duration::from_millis(rng.random_range(8_000..12_000)),
+            heals: rng.random(),
+            victim: Node { region: rng.random_range(0..REGIONS.len()), machine: rng.random_range(0..NODES_PER_REGION) },
+            control_leader: Node::default(),
+        }
+    }
+
+    /// When the fault is active, and when the workload ends, in seconds after `fault_at`.
+    fn timeline(&self) -> (&'static [(u64, u64)], u64) {
+        const NEVER: u64 = 1_000;
+        match self.fault {
+            Fault::None => (&[], 50),
+            Fault::NodeKilled | Fault::NodeFrozen => (&[(0, NEVER)], 25),
+            Fault::DelayJump => (&[(0, 20)], 25),
+            Fault::BriefPause | Fault::BriefPartition => (&[(0, 2)], 15),
+            Fault::Flapping => (&[(0, 70)], 70),
+            Fault::RegionReturns => (&[(0, 20)], 160),
+            Fault::SecondDeath => (&[(0, 20), (35, NEVER)], 50),
+            _lasting if self.heals => (&[(0, 30)], 50),
+            _lasting => (&[(0, NEVER)], 35),
+        }
+    }
+
+    /// The periods in which the fault is active.
+    pub fn outages(&self) -> impl Iterator<Item = Range<Duration>> {
+        self.timeline().0.iter().map(|(from, until)| self.fault_at + seconds(*from)..self.fault_at + seconds(*until))
+    }
+
+    /// The last of them that has begun by `time`.
+    pub fn outage_before(&self, time: Duration) -> Option<Range<Duration>> {
+        self.outages().filter(|outage| outage.start <= time).last()
+    }
+
+    pub fn end(&self) -> Duration {
+        self.fault_at + seconds(self.timeline().1)
+    }
+
+    /// Whether a failover may have undone acknowledged writes of the victim's sessions by `time`.
+    pub fn may_have_lost_writes(&self, time: Duration) -> bool {
+        !self.is_ack_geo && self.fault.failover_within().is_some() && time >= self.fault_at
+    }
+
+    /// A region that the fault leaves alone.
+    pub fn healthy_region(&self) -> usize {
+        (self.victim.region + 1) % REGIONS.len()
+    }
+}
+
+impl fmt::Display for Scenario {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { consistency, is_ack_geo, delay, fault, fault_at, victim, control_leader, .. } = self;
+        let ack = if *is_ack_geo { "geo" } else { "local" };
+        write!(
+            f,
+            "{fault} of {victim} at {fault_at:.2?}; {consistency:?}, ack {ack}, {delay:?}, leader {control_leader}"
+        )
+    }
+}
