@@ -8,6 +8,7 @@ mod accidents;
 mod ack;
 mod around;
 mod audit;
+mod availability;
 mod configuration;
 mod consistency;
 mod control;
