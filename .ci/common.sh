@@ -1,6 +1,10 @@
 # shellcheck shell=bash
 # What the scripts in this directory share. They source it from the root of the repository.
 
+mkdir -p target
+step_times=$PWD/target/step-times.txt
+: >"$step_times"
+
 # Runs a command as a named step and prints its duration. The script ends at the first step that fails.
 step() {
     local name=$1 started=$SECONDS
@@ -8,6 +12,13 @@ step() {
     echo "== $name"
     "$@" || { echo "FAILED: $name"; exit 1; }
     echo "== $name: $((SECONDS - started)) s"
+    printf '%5d s  %s\n' $((SECONDS - started)) "$name" >>"$step_times"
+}
+
+# Ends a run with the duration of each step, longest first. Some steps overlap.
+show_step_times() {
+    sort -rn "$step_times"
+    echo "passed in $SECONDS s"
 }
 
 lint_rust() {
@@ -18,6 +29,8 @@ lint_rust() {
 # Makes a skipped test fail, and names the directory with the programs of released builds.
 require_all_tests() {
     export CI=true RUST_LIB_BACKTRACE=0
+    # The shop's lock file does not change with the Node package, of which it installs a copy.
+    rm -f target/examples/express/package-lock.json.installed
     if [ -z "${SOJOURN_RELEASED:-}" ]; then
         export SOJOURN_RELEASED=$PWD/target/released
         mkdir -p "$SOJOURN_RELEASED"
