@@ -188,6 +188,8 @@ mod tests {
             let (faults, nodes, print) = (Duration::from_secs(8), 3, false);
             let (regions, losses, areas, plant, stress) = (kind.regions, kind.losses, kind.areas, None, None);
             Plan {
+                availability: false,
+                fault: None,
                 seed,
                 nodes,
                 regions,
