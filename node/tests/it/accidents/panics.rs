@@ -128,13 +128,16 @@ async fn a_panic_in_a_background_task_or_thread_is_logged_and_ends_the_process()
 async fn a_panic_in_a_request_affects_only_its_client() {
     let mut node = PanickingNode::start("info").await;
     let (mut victim, mut bystander) = (wire::Client::connect(node.resp).await, wire::Client::connect(node.resp).await);
-    let grpc = sojourn_client::Client::connect([node.grpc.to_string()]).await.expect("connected");
+    // Setting up a connection reads the clock too, so each is complete before the clock is armed.
+    victim.expect("PING", "+PONG").await;
+    bystander.expect("PING", "+PONG").await;
 
     node.break_next_request();
     victim.send(&[b"TIME"]).await;
     assert_eq!(victim.try_reply().await, None);
     node.break_next_request();
     assert!(http_get(node.http, "/v1/backup").is_err());
+    let grpc = sojourn_client::Client::connect([node.grpc.to_string()]).await.expect("connected");
     node.break_next_request();
     let _may_be_retried = grpc.create(sojourn_client::NewSession::new().field("cart", "apples")).await;
 

@@ -234,10 +234,14 @@ fn leads_are_unbalanced(ward: &Ward) {
     ward.world.done(&["cluster", "drain", "na-1"]);
     let problem = "Leadership is unbalanced: na-1 leads no shards";
     ward.mend(("warning", "leads"), problem, "sojourn cluster drain na-1 --undo --node ");
-    until("na-1 leads again", || {
+    until_it_leads(ward, "na-1");
+}
+
+fn until_it_leads(ward: &Ward, node: &str) {
+    until("the node leads a shard", || {
         let status = ward.world.json(&["cluster", "members"]);
         let members = status["members"].as_array().expect("a list");
-        members.iter().any(|member| member["node"] == "na-1" && member["leads"] != Value::Array(Vec::new()))
+        members.iter().any(|member| member["node"] == node && member["leads"] != Value::Array(Vec::new()))
     });
 }
 
@@ -277,6 +281,8 @@ fn a_disk_is_full(ward: &Ward) {
 /// What has been written cannot be saved on a full disk, so the log has to keep it.
 fn a_log_is_full(ward: &Ward) {
     const COUNT: usize = 8;
+    // A follower's full log fails no request.
+    until_it_leads(ward, "na-0");
     fill_the_disk(ward);
     let value = "x".repeat(1_000_000);
     let set = |number: usize| format!("*3\r\n$3\r\nSET\r\n$7\r\nlarge:{number}\r\n$1000000\r\n{value}\r\n");
