@@ -12,7 +12,7 @@ use std::{
     io,
     path::{Path, PathBuf},
     process::{self, Command, Stdio},
-    sync::{LazyLock, mpsc},
+    sync::mpsc,
     time::Duration,
 };
 
@@ -102,24 +102,12 @@ impl Launch {
     }
 }
 
-type Spawned = mpsc::Sender<io::Result<process::Child>>;
-
-/// The kernel's promise holds for the *thread* that started the process, so one thread that never ends starts all of them.
-static SPAWNER: LazyLock<mpsc::Sender<(Command, Spawned)>> = LazyLock::new(|| {
-    let (sender, receiver) = mpsc::channel::<(Command, Spawned)>();
-    std::thread::spawn(move || {
-        for (mut command, spawned) in receiver {
-            // Whoever asked may be gone; then the process is dropped unwatched, and dies with this one.
-            let _gone = spawned.send(command.spawn());
-        }
-    });
-    sender
-});
-
 /// A running process; killed when dropped.
 pub struct Child {
     process: process::Child,
     launch: Launch,
+    /// Dropping it ends the thread that started the process.
+    _parent: mpsc::Sender<()>,
 }
 
 impl Child {
@@ -128,12 +116,18 @@ impl Child {
     /// # Errors
     /// The program is not there or may not be run.
     pub fn start(launch: Launch) -> anyhow::Result<Self> {
-        let (spawned, result) = mpsc::channel();
-        SPAWNER.send((launch.command()?, spawned)).context("the thread that starts processes ended")?;
+        let ((spawned, result), (parent, dropped)) = (mpsc::channel(), mpsc::channel());
+        let mut command = launch.command()?;
+        // The kernel kills the process when the thread that started it ends, and the caller's may end too early. A new thread, unlike
+        // a shared one, has the caller's mount namespace.
+        std::thread::spawn(move || {
+            let _gone = spawned.send(command.spawn());
+            let _closed = dropped.recv();
+        });
         let process = result.recv()?.with_context(|| {
             format!("cannot start {} ({}): is util-linux's setpriv installed?", launch.name, launch.program.display())
         })?;
-        Ok(Self { process, launch })
+        Ok(Self { process, launch, _parent: parent })
     }
 
     /// Its name.

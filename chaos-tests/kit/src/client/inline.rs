@@ -52,7 +52,7 @@ impl Cluster {
     pub fn change_at(&self, port: u16, line: &str, right: &str, again: &str) {
         let first = self.redis_at(port, line);
         if is_retryable(&first) {
-            let later = self.answer_at(port, line);
+            let later = self.served_at(port, line);
             assert!([right, again].contains(&later.as_str()), "{line}: {first}, then {later}");
         } else {
             assert_eq!(first, right, "{line}");

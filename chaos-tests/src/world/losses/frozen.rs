@@ -50,7 +50,7 @@ pub(in crate::world) fn frozen(plan: &Plan) -> anyhow::Result<Vec<Row>> {
     let sessions = Vec::from_iter(users.iter().flat_map(|user| &user.sessions));
     let (Counts { failures, revived, logged_out, .. }, left) = (workload.take_counts(), left(&world)?);
     let mut note = format!(
-        "{} times a region stood still until others acted; {failures} requests failed; {logged_out} saves found no session; \
+        "{} times a region was frozen until others acted; {failures} requests failed; {logged_out} saves found no session; \
          {revived} reads found one after its end, {} were there at last",
         plan.losses,
         left.len()
@@ -60,7 +60,7 @@ pub(in crate::world) fn frozen(plan: &Plan) -> anyhow::Result<Vec<Row>> {
     {
         note = format!("{note}; {}", example.replace('\n', ";"));
     }
-    let what = format!("destroyed sessions that came back with a region that stood still, of {}", sessions.len());
+    let what = format!("destroyed sessions that came back with a region that was frozen, of {}", sessions.len());
     Ok(vec![Row::never(what, revived + left.len() as u64).note(note)])
 }
 

@@ -121,7 +121,7 @@ fn a_node_that_loses_its_log_is_rebuilt_among_three_regions() {
     // The control group now needs the rebuilt voters.
     world.dev_all("kill", "apac");
     until("the other regions agree", || world.run(&["namespace", "create", "shop"]).code == 0);
-    assert_eq!(world.answer_at(na(0), "DEL sess:eu"), ":1");
+    world.change_at(na(0), "DEL sess:eu", ":1", ":0");
     until_found("the logout has arrived", || world.redis_at(eu(1), "GET sess:eu"), |answer| answer == "$-1");
 }
 

@@ -75,7 +75,8 @@ fn a_survivor_that_is_behind_the_other_regions_takes_their_writes_back() {
     world.dev(&["kill", "na-0"]).done();
     (0..30).for_each(|number| set(na(1), "saved", &number.to_string()));
     set(na(1), "new", "new");
-    assert_eq!(world.answer_at(na(1), "DEL sess:ended"), ":1");
+    // The other regions may not follow the new leader yet, and so cannot confirm it.
+    world.change_at(na(1), "DEL sess:ended", ":1", ":0");
     until("eu has replicas of these", || {
         world.redis_at(eu(0), "DBSIZE") == ":3" && world.redis_at(eu(0), "GET sess:new") == "new"
     });

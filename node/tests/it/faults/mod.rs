@@ -292,7 +292,12 @@ fn a_log_is_full(ward: &Ward) {
         write();
         ward.figure("sojourn_log_space_refused") == 1.0
     });
-    let refused = ward.world.redis_at(1, "SOJOURN.REVOKE alice");
+    // The log cannot grow any more, but its last segment may still have room.
+    let revoke = || {
+        write();
+        ward.world.redis_at(1, "SOJOURN.REVOKE alice")
+    };
+    let refused = until_found("the last segment is full", revoke, |reply| reply != ":0");
     assert!(refused.starts_with('-') && refused.contains("disk"), "a revocation does not wait for space: {refused}");
     delete(&ward.mend(
         ("critical", "disk_full"),
