@@ -96,7 +96,8 @@ impl KeyLeases {
             self.inherit(None, self.others.clone(), now_ms);
         }
         for (home, Right { epoch, acts, .. }) in rights {
-            if self.homes.insert(*home, (*epoch, *acts)) != Some((*epoch, *acts)) && !is_new {
+            // The first move to a region adds an empty entry for it, which is no failover.
+            if self.homes.insert(*home, (*epoch, *acts)).unwrap_or_default() != (*epoch, *acts) && !is_new {
                 self.inherit(Some(*home), self.others.clone(), now_ms);
             }
         }

@@ -47,6 +47,13 @@ fn a_takeover_recalls_leases_only_for_the_sessions_taken_over() {
 }
 
 #[test]
+fn the_first_move_to_a_region_recalls_nothing() {
+    let mut table = table();
+    table.observe(TENURE, &[(NA, Right::acting(1)), (APAC, Right::default())].into(), T);
+    assert_eq!(table.inherited(Some(APAC), T).count(), 0);
+}
+
+#[test]
 fn a_clear_recalls_everything_once_from_the_regions_that_read() {
     let mut table = table();
     (0..3).for_each(|number| assert!(table.grant(&key(number), EU, Some(version(1)), Intent::Read, T)));
