@@ -3,6 +3,10 @@
 use super::routing::home_choice::{Region, Regions};
 use crate::region::membership::join::{JoinAnswer, JoinQuestion, RegionLocation};
 use bytes::Bytes;
+use futures::{
+    future::FutureExt,
+    stream::{FuturesUnordered, StreamExt},
+};
 use parking_lot::Mutex;
 use sojourn_consensus::peers::{Enquiry, RemoteRoster};
 use sojourn_core::{
@@ -16,7 +20,11 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
+
+/// How long a node may take to answer before the next one is asked too. While a lost machine is waited for, requests still go to it
+/// as the leader of its shards.
+const HEDGE_AFTER: Duration = Duration::from_secs(1);
 
 /// Another region, as configured.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -130,10 +138,18 @@ impl RegionDirectory {
         let Some(neighbour) = self.neighbours.get(&region) else { return false };
         let known = self.location(region);
         let nodes = known.iter().flat_map(|known| known.nodes.values());
-        let addresses: Vec<&String> = nodes.chain(&neighbour.entrances).collect();
+        let mut addresses = Vec::from_iter(nodes.chain(&neighbour.entrances)).into_iter();
         let question = Bytes::from(encode(&JoinQuestion::Whereabouts));
-        for address in addresses {
-            let Ok(bytes) = enquiry.ask(address.clone(), question.clone()).await else { continue };
+        let mut pending = FuturesUnordered::new();
+        loop {
+            if let Some(address) = addresses.next() {
+                pending.push(enquiry.ask(address.clone(), question.clone()).map(move |answer| (address, answer)));
+            }
+            let (address, bytes) = match timeout(HEDGE_AFTER, pending.next()).await {
+                Ok(Some((address, Ok(bytes)))) => (address, bytes),
+                Ok(None) => return false,
+                Ok(Some((_, Err(_)))) | Err(_) => continue,
+            };
             match decode_all(&bytes) {
                 Ok(JoinAnswer::Whereabouts(told)) => {
                     if self.believe(region, address, told, ours) {
@@ -147,7 +163,6 @@ impl RegionDirectory {
                 }
             }
         }
-        false
     }
 
     /// Takes in what `teller` says of a region, if that fits this one. Returns whether it does.
@@ -286,5 +301,37 @@ impl RegionLocation {
     pub fn shard(&self, slot: Slot) -> Option<ShardId> {
         let range = self.slots.iter().find(|((first, last), _)| (*first..=*last).contains(&slot));
         range.map(|(_, shard)| *shard)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::region::{backend::Backend, tests::World};
+    use futures::future::{BoxFuture, pending, ready};
+    use sojourn_consensus::peers::NoAnswer;
+
+    const EU: RegionId = RegionId(1);
+
+    struct OneFrozen;
+
+    impl Enquiry for OneFrozen {
+        fn ask(&self, address: String, _: Bytes) -> BoxFuture<'static, Result<Bytes, NoAnswer>> {
+            let (world, coordinates, namespaces, nodes, slots, leaders, voter, control) = Default::default();
+            let region = (EU, "eu".to_owned());
+            let location =
+                RegionLocation { world, region, coordinates, namespaces, nodes, slots, leaders, voter, control };
+            let answer = encode(&JoinAnswer::Whereabouts(location));
+            if address == "frozen" { pending().boxed() } else { ready(Ok(answer.into())).boxed() }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_frozen_node_does_not_hide_the_leaders_of_its_region() {
+        let ours = World::founded(85, 1).await.node(1).region();
+        let own = Region { id: RegionId(0), name: "na".to_owned(), coordinates: None, open: true };
+        let eu = Neighbour { name: "eu".to_owned(), entrances: vec!["frozen".to_owned(), "healthy".to_owned()] };
+        let directory = RegionDirectory::new(own, [(EU, eu)].into(), Arc::new(RemoteRoster::new(Default::default())));
+        assert_eq!(timeout(2 * HEDGE_AFTER, directory.ask(EU, &OneFrozen, &ours)).await, Ok(true));
     }
 }
