@@ -23,7 +23,8 @@ pub(crate) fn time_to_write(bytes: usize) -> Duration {
 
 impl ShardRouter {
     /// Tries the shard's leader, whichever node that is, until it answers. Gives up when no leader has answered
-    /// anything for [`REQUEST_TIMEOUT`], neither this request nor an earlier one, or when a write is too old.
+    /// anything for [`REQUEST_TIMEOUT`], neither this request nor an earlier one, when attempts that timed out have taken as
+    /// long, or when a write is too old.
     pub async fn retry_at_leader<T, F>(
         &self,
         shard: ShardId,
@@ -36,6 +37,8 @@ impl ShardRouter {
         let (pace, grace) = (self.backpressure.of(shard), time_to_write(bytes));
         let began = Instant::now();
         let mut doubt = false;
+        // Each attempt queues behind newer requests, whose answers would extend the wait for ever.
+        let mut unspent = REQUEST_TIMEOUT;
         let is_failing_back = || self.host.router.get().is_some_and(|router| router.is_failing_back());
         loop {
             let number = pace.ask();
@@ -50,6 +53,7 @@ impl ShardRouter {
                 None => Err(WriteError::NotLeader),
                 Some(lead) => {
                     let patience = if lead.node == self.host.options.node { left() } else { left().min(TRY_TIMEOUT) };
+                    let patience = patience.min(unspent);
                     let silent = async {
                         pace.until_silent(number, Instant::now(), patience + grace).await;
                         // The leader may be holding the request back.
@@ -62,6 +66,10 @@ impl ShardRouter {
                         tried = once(lead) => tried,
                         () = silent => {
                             self.leaders.refute(shard, lead);
+                            unspent -= patience;
+                            if unspent.is_zero() {
+                                return Err(no_leader);
+                            }
                             doubt = true;
                             Err(WriteError::NotLeader)
                         }

@@ -1,7 +1,9 @@
 //! Reads of sessions that another region may order. The local copy answers if it is fresh enough, otherwise the
 //! region that orders the session does.
 
-use super::{ARRIVE_TIMEOUT, OrderedBy, SessionRouter, areas::is_partial, not_proposed, waits::WaitReason};
+use super::{
+    ARRIVE_TIMEOUT, OrderedBy, SessionRouter, areas::is_partial, not_proposed, staleness::Staleness, waits::WaitReason,
+};
 use crate::{
     pipeline::migration::migration_of,
     region::{backend::Unavailable, moving::FENCED_MIGRATION_SINCE, shards::Shard},
@@ -245,7 +247,11 @@ impl SessionRouter {
                     return Box::pin(self.read_unknown(held, query, (key, projection, token))).await;
                 }
                 let is_shown = answer.as_ref().is_ok_and(|answer| shows(known.as_deref(), answer));
-                if let Some(copies) = held.updated_staleness().filter(|_| !is_shown) {
+                // A lost region's stream never clears a hint that points there.
+                let points_to_lost = |copies: &Arc<Staleness>| {
+                    answer.is_ok() && copies.found(key).is_some_and(|found| self.is_failed_over(found))
+                };
+                if let Some(copies) = held.updated_staleness().filter(|copies| !is_shown || points_to_lost(copies)) {
                     copies.note_remote_session(key, asked);
                 }
                 let answer = answer.map_err(|error| not_proposed(asked, &error))?;
@@ -307,9 +313,8 @@ impl SessionRouter {
         (key, projection): (&Key, &Projection),
     ) -> (RegionId, Result<Answer, Unavailable>) {
         let read = |region| self.read_at_primary(held, region, (key, projection));
-        if let Some(found) =
-            held.updated_staleness().and_then(|copies| copies.found(key)).filter(|found| *found != region)
-        {
+        let found = held.updated_staleness().and_then(|copies| copies.found(key));
+        if let Some(found) = found.filter(|found| *found != region && !self.is_failed_over(*found)) {
             let answer = read(found).await;
             // Otherwise that region has given the session away since, or does not answer.
             if let Ok(Answer::Seen { token: Some(_), .. }) = answer {
@@ -327,6 +332,11 @@ impl SessionRouter {
             }
             answer => (region, answer),
         }
+    }
+
+    /// Whether another region is primary for no home region.
+    fn is_failed_over(&self, region: RegionId) -> bool {
+        region != self.here && !self.acting_regions().contains(&region)
     }
 
     /// Reads a session that is moving to `home`, once it has arrived.

@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::region::{
-    backend::Unavailable,
+    backend::{REQUEST_TIMEOUT, Unavailable},
     moving::{Mover, MovingAnswer, MovingRequest},
-    remote::{ForwardScope, staleness::Staleness},
+    remote::{Asked, ForwardScope, staleness::Staleness},
 };
 use futures::{FutureExt, future::BoxFuture};
 use sojourn_core::{
@@ -229,8 +229,8 @@ impl RemoteRegions for Failing {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn an_id_is_not_missing_while_all_other_regions_are_being_failed_over() {
+/// The metadata of three regions, of which these are being failed over.
+fn with_fenced(regions: &[RegionId]) -> ControlState {
     let mut metadata = ControlState::default();
     metadata.apply(ControlCommand::Found { world: 7, consistency: Consistency::Local });
     for number in 0..3 {
@@ -244,10 +244,64 @@ async fn an_id_is_not_missing_while_all_other_regions_are_being_failed_over() {
             voter: None,
         });
     }
-    for region in [HOME, RegionId(2)] {
+    for &region in regions {
         let fence = ControlCommand::Fence { region, cause: Cause::Operator { force: true }, at: 1 };
         assert_eq!(metadata.apply(fence), ControlOutcome::Done);
     }
+    metadata
+}
+
+/// Region 2 never answers. The home region answers as in [`Others`].
+struct Hanging;
+
+impl RemoteRegions for Hanging {
+    fn read(&self, region: RegionId, _: Key, _: Projection) -> Asked<Answer> {
+        let forgotten = Answer::Seen { view: None, token: None, age_ms: 0 };
+        if region == HOME { std::future::ready(Ok(forgotten)).boxed() } else { std::future::pending().boxed() }
+    }
+    fn lease(&self, region: RegionId, key: Key, projection: Projection, _: Intent) -> Asked<Answer> {
+        self.read(region, key, projection)
+    }
+    fn regions(&self) -> Vec<RegionId> {
+        vec![HOME, RegionId(2)]
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_does_not_ask_the_region_of_a_recent_write_once_that_is_failed_over() {
+    let world = World::founded(83, 1).await;
+    let metadata = WatchSender::new(Some(Arc::new(with_fenced(&[RegionId(2)]))));
+    world.node(1).connect_regions(Arc::new(Hanging), metadata.subscribe());
+    replicate(&world, Life::Live).await;
+    note_forwarded_write(&world, RegionId(2));
+    assert_eq!(ask(&world, Query::Get { key: key(7), projection: Projection::Whole }).await, Ok(Answer::Record(None)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_forwarded_read_times_out_although_the_leader_answers_later_requests() {
+    let world = World::balanced(84).await;
+    let shard_of = |id: &u64| world.any().region().slots.shard(key(*id).slot());
+    let other = (8..).find(|id| shard_of(id) == shard_of(&7)).expect("a key");
+    let follower = world.node(world.leader(shard_of(&7).0).expect("a leader") % 3 + 1);
+    follower.write_one(set(other, 0)).await.expect("written");
+    world.connect(Arc::new(Hanging));
+    let get = |id| follower.read_one(None, Query::Get { key: key(id), projection: Projection::Whole });
+    tokio::time::sleep(REQUEST_TIMEOUT).await;
+    let traffic = async {
+        loop {
+            get(other).await.expect("answered");
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    tokio::select! {
+        read = tokio::time::timeout(REQUEST_TIMEOUT + Duration::from_secs(1), get(7)) => assert!(matches!(read, Ok(Err(_)))),
+        () = traffic => {}
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_id_is_not_missing_while_all_other_regions_are_being_failed_over() {
+    let metadata = with_fenced(&[HOME, RegionId(2)]);
     let policy = metadata.namespaces[&NamespaceId(0)].policy.clone();
     let metadata = WatchSender::new(Some(Arc::new(metadata)));
     for error in [Unavailable::not_acting(HOME, None), Unavailable::home_away(HOME, None)] {
