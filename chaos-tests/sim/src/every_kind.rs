@@ -15,32 +15,63 @@ pub struct Kind {
     regions: u16,
     losses: bool,
     areas: bool,
-    migrates: bool,
+    workload: Workload,
     /// How many seeds, from 1 on, every change has to pass: at least as many as it takes to play the scenes.
     gate: u64,
     /// How many new seeds a release has to pass. Other runs play the kinds in the same proportions.
     release: u64,
 }
 
-const KINDS: [Kind; 10] = [
-    Kind { name: "a region", regions: 1, losses: false, areas: false, migrates: false, gate: 100, release: 20_000 },
-    Kind { name: "three regions", regions: 3, losses: false, areas: false, migrates: false, gate: 56, release: 6_250 },
+#[derive(PartialEq, Eq)]
+enum Workload {
+    Sessions,
+    Migration,
+    Availability,
+}
+
+const KINDS: [Kind; 11] = [
+    Kind {
+        name: "a region",
+        regions: 1,
+        losses: false,
+        areas: false,
+        workload: Workload::Sessions,
+        gate: 100,
+        release: 20_000,
+    },
+    Kind {
+        name: "three regions",
+        regions: 3,
+        losses: false,
+        areas: false,
+        workload: Workload::Sessions,
+        gate: 56,
+        release: 6_250,
+    },
     Kind {
         name: "three regions, some lost",
         regions: 3,
         losses: true,
         areas: false,
-        migrates: false,
+        workload: Workload::Sessions,
         gate: 130,
         release: 3_000,
     },
-    Kind { name: "five regions", regions: 5, losses: false, areas: false, migrates: false, gate: 4, release: 250 },
+    Kind {
+        name: "five regions",
+        regions: 5,
+        losses: false,
+        areas: false,
+        workload: Workload::Sessions,
+        gate: 4,
+        release: 250,
+    },
     Kind {
         name: "five regions, some lost",
         regions: 5,
         losses: true,
         areas: false,
-        migrates: false,
+        workload: Workload::Sessions,
         gate: 6,
         release: 250,
     },
@@ -49,7 +80,7 @@ const KINDS: [Kind; 10] = [
         regions: 3,
         losses: false,
         areas: true,
-        migrates: false,
+        workload: Workload::Sessions,
         gate: 16,
         release: 1_000,
     },
@@ -58,7 +89,7 @@ const KINDS: [Kind; 10] = [
         regions: 3,
         losses: true,
         areas: true,
-        migrates: false,
+        workload: Workload::Sessions,
         gate: 12,
         release: 1_000,
     },
@@ -67,7 +98,7 @@ const KINDS: [Kind; 10] = [
         regions: 5,
         losses: false,
         areas: true,
-        migrates: false,
+        workload: Workload::Sessions,
         gate: 2,
         release: 250,
     },
@@ -76,7 +107,7 @@ const KINDS: [Kind; 10] = [
         regions: 5,
         losses: true,
         areas: true,
-        migrates: false,
+        workload: Workload::Sessions,
         gate: 2,
         release: 250,
     },
@@ -85,8 +116,17 @@ const KINDS: [Kind; 10] = [
         regions: 3,
         losses: true,
         areas: false,
-        migrates: true,
+        workload: Workload::Migration,
         gate: 6,
+        release: 1_000,
+    },
+    Kind {
+        name: "availability",
+        regions: 3,
+        losses: false,
+        areas: false,
+        workload: Workload::Availability,
+        gate: 20,
         release: 1_000,
     },
 ];
@@ -161,7 +201,9 @@ pub fn release(args: &SimArgs, first: u64) -> anyhow::Result<()> {
 impl Kind {
     /// The same options for worlds of this kind.
     fn of(&self, args: &SimArgs) -> SimArgs {
-        args.of_world(self.regions, self.losses, self.areas, args.seconds).with_migration(self.migrates)
+        args.of_world(self.regions, self.losses, self.areas, args.seconds)
+            .with_migration(self.workload == Workload::Migration)
+            .with_availability(self.workload == Workload::Availability)
     }
 }
 
@@ -188,7 +230,7 @@ mod tests {
             let (faults, nodes, print) = (Duration::from_secs(8), 3, false);
             let (regions, losses, areas, plant, stress) = (kind.regions, kind.losses, kind.areas, None, None);
             Plan {
-                availability: false,
+                availability: kind.workload == Workload::Availability,
                 fault: None,
                 seed,
                 nodes,
@@ -198,7 +240,7 @@ mod tests {
                 areas,
                 consistency: None,
                 race: None,
-                migrates: kind.migrates,
+                migrates: kind.workload == Workload::Migration,
                 plant,
                 stress,
                 print,

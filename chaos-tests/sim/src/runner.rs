@@ -176,6 +176,11 @@ impl SimArgs {
         Self { migration, ..self }
     }
 
+    /// The same with or without the availability oracle and its workload.
+    pub(super) fn with_availability(self, availability: bool) -> Self {
+        Self { availability, ..self }
+    }
+
     /// Whether anything new may begin in a run that began at `started`.
     pub(super) fn has_time(&self, started: Instant) -> bool {
         self.budget_seconds.is_none_or(|seconds| started.elapsed() < Duration::from_secs(seconds))

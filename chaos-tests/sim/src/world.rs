@@ -543,9 +543,9 @@ impl World {
             },
         };
         if self.plan.availability {
-            // Frequent checkpoints only cost time there.
+            // Frequent checkpoints only cost time there. With rarer ones, an idle group would fill the small log.
             let group = &mut options.group;
-            (group.snapshot_entries, group.keep_entries, group.unsaved_age_max) = (1_000, 250, Duration::from_secs(30));
+            (group.snapshot_entries, group.keep_entries, group.unsaved_age_max) = (1_000, 250, Duration::from_secs(5));
         }
         let mut rpc = RpcOptions::default();
         if self.plan.has_large_sessions() {

@@ -90,11 +90,6 @@ async fn serve(run: Arc<Run>, mut stream: DuplexStream, mut calls: mpsc::Unbound
             count = calls.recv_many(&mut new, usize::MAX) => {
                 let packed = |call: &Call| redis::Cmd::new().arg(&call.words).get_packed_command();
                 let bytes = Vec::from_iter(new.iter().flat_map(packed));
-                let mut round_trips = 0;
-                for Call { request, .. } in new.iter_mut().rev() {
-                    request.later_round_trips = round_trips;
-                    round_trips += request.round_trips(&run.scenario);
-                }
                 waiting.extend(new.drain(..));
                 if count == 0 || stream.write_all(&bytes).await.is_err() {
                     break "connection closed";
@@ -115,7 +110,9 @@ async fn serve(run: Arc<Run>, mut stream: DuplexStream, mut calls: mpsc::Unbound
 }
 
 fn finish_first(run: &Run, waiting: &mut VecDeque<Call>, result: Result<Reply, String>) {
-    let Some(Call { request, words, reply }) = waiting.pop_front() else { return };
+    let Some(Call { mut request, words, reply }) = waiting.pop_front() else { return };
+    let followers = waiting.iter().map(|call| &call.request).filter(|later| later.sent <= request.first_in_line);
+    request.followers = followers.map(|later| (later.operation, later.home)).collect();
     if let Some(next) = waiting.front_mut() {
         next.request.first_in_line = run.now();
     }
@@ -129,7 +126,7 @@ fn finish_first(run: &Run, waiting: &mut VecDeque<Call>, result: Result<Reply, S
 pub fn check(run: &Run, request: Request, command: &str, result: &Result<Reply, String>) {
     let request = Request { ended: run.now(), error: result.as_ref().err().cloned(), ..request };
     let (queued, took) = (request.first_in_line - request.sent, request.ended - request.first_in_line);
-    let details = format!("{command} on {} took {took:.0?} after {queued:.0?} in line: {result:?}", request.node);
+    let details = format!("{command} on {} took {took:.2?} after {queued:.2?} in line: {result:?}", request.node);
     run.ledger.note(format_args!("{details}"));
     run.ledger.count(format!("requests judged: {:?}", request.operation));
     if let Some(symptom) = contract::judge(&run.scenario, &request) {

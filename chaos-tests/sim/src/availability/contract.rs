@@ -13,6 +13,9 @@ use std::{ops::Range, time::Duration};
 /// For the work within regions. Less than a round trip, so that one too many is noticed.
 const LOCAL_WORK: Duration = Duration::from_millis(120);
 
+/// A move is committed by a periodic task.
+const MOVE_COMMIT: Duration = Duration::from_millis(200);
+
 /// One shard election.
 const ELECTION: Duration = seconds(2);
 
@@ -39,19 +42,31 @@ struct Allowance {
 const ANYTHING: Allowance = Allowance { round_trips: 0, wait: seconds(3_600), error: true };
 
 pub fn judge<'a>(scenario: &Scenario, request: &'a Request) -> Option<Symptom<'a>> {
+    judge_with_extra(scenario, request, 0)
+}
+
+/// As [`judge`], with `extra` round trips allowed.
+pub fn judge_with_extra<'a>(scenario: &Scenario, request: &'a Request, extra: u32) -> Option<Symptom<'a>> {
     let (exposure, outage) = (request.exposure(scenario), scenario.outage_before(request.ended));
-    // Frames that were sent before the delay fell are still on their way.
-    let is_delayed = |outage: &Range<Duration>| request.sent < outage.end + 2 * DELAY_MAX;
-    let is_delayed = scenario.fault == Fault::DelayJump && outage.as_ref().is_some_and(is_delayed);
-    let round_trip = 2 * (JITTER + if is_delayed { DELAY_MAX } else { scenario.delay });
+    let round_trip = round_trip(scenario, request);
     let allowed = outage.map(|outage| allowance(scenario, request, exposure, &outage)).unwrap_or_default();
-    let budget = LOCAL_WORK + round_trip * (request.round_trips(scenario) + allowed.round_trips) + allowed.wait;
+    let work = LOCAL_WORK + if request.operation == Operation::Move { MOVE_COMMIT } else { Duration::ZERO };
+    let budget = work + round_trip * (request.round_trips(scenario) + allowed.round_trips + extra) + allowed.wait;
     if request.error.is_some() && !allowed.error || request.ended - request.first_in_line > budget {
         return Some(Symptom::Unserved(request, exposure));
     }
     let election = if scenario.fault.is_of_one_node() { ELECTION } else { Duration::ZERO };
     let is_blocked = request.first_in_line - request.sent > BLOCKED_MAX + election + 4 * round_trip;
     (is_blocked && request.is_multiplexed && exposure == Exposure::Unrelated).then_some(Symptom::BlockedConnection)
+}
+
+/// The longest WAN round trip while a request was in flight.
+fn round_trip(scenario: &Scenario, request: &Request) -> Duration {
+    // Frames that were sent before the delay fell are still on their way.
+    let is_delayed = |outage: Range<Duration>| request.sent < outage.end + 2 * DELAY_MAX;
+    let is_delayed =
+        scenario.fault == Fault::DelayJump && scenario.outage_before(request.ended).is_some_and(is_delayed);
+    2 * (JITTER + if is_delayed { DELAY_MAX } else { scenario.delay })
 }
 
 fn allowance(scenario: &Scenario, request: &Request, exposure: Exposure, outage: &Range<Duration>) -> Allowance {
@@ -67,7 +82,9 @@ fn allowance(scenario: &Scenario, request: &Request, exposure: Exposure, outage:
         (Fault::NodeKilled | Fault::NodeFrozen, _) if request.node == scenario.victim => ANYTHING,
         // A new leader recalls the key leases of its predecessor, also when leaders are rebalanced later.
         (Fault::NodeKilled | Fault::NodeFrozen, _) => {
-            Allowance { round_trips: 2, wait: left_until(outage.start + ELECTION), error: false }
+            // Until its replicas are fresh, it also looks up new keys.
+            let round_trips = 2 + u32::from(request.operation == Operation::Login);
+            Allowance { round_trips, wait: left_until(outage.start + ELECTION), error: false }
         }
         (_, Some(within)) => of_lost_region(scenario, request, exposure, (outage, within)),
         (_brief, None) if request.sent > outage.end + ELECTION + KEY_LEASES => Allowance::default(),
@@ -88,6 +105,7 @@ fn of_lost_region(
 ) -> Allowance {
     let (failed_over, caught_up) = (outage.start + failover_within, outage.end + CATCH_UP);
     let is_failing_over = request.sent < failed_over;
+    let left_until = |time: Duration| time.saturating_sub(request.first_in_line);
     match exposure {
         _ if request.sent > caught_up + FAILBACK => Allowance::default(),
         Exposure::Inside if request.sent < caught_up => ANYTHING,
@@ -108,6 +126,10 @@ fn of_lost_region(
         // The successor has inherited key leases, and a region that flaps keeps getting new ones.
         _ if request.sent < failed_over + KEY_LEASES || scenario.fault == Fault::Flapping => {
             Allowance { round_trips: 1, wait: KEY_LEASES, error: false }
+        }
+        // The returning region is asked again, and its new leaders recall their predecessors' key leases.
+        _ if request.ended > outage.end && request.sent < caught_up => {
+            Allowance { round_trips: 2, wait: left_until(outage.end + ELECTION + KEY_LEASES), error: false }
         }
         // The returning region's users now share their keys with the acting primary.
         Exposure::Dependent if request.ended > outage.end => Allowance { round_trips: 1, ..Allowance::default() },

@@ -3,11 +3,12 @@
 //! Each is as narrow as its cause allows, so that it hides no other fault. The first that matches counts.
 
 use super::{
-    contract::{CATCH_UP, FAILBACK},
+    contract::{CATCH_UP, FAILBACK, judge_with_extra},
     finding::Symptom::{self, *},
-    request::{Exposure::*, Home, Operation},
-    scenario::{Fault, Scenario, seconds},
+    request::{Exposure::*, Home, Operation, Request},
+    scenario::{Fault, REGIONS, Scenario, seconds},
 };
+use sojourn_core::policy::Consistency::Strong;
 use std::time::Duration;
 
 pub struct ExpectedFailure {
@@ -36,6 +37,32 @@ impl Context<'_> {
         self.scenario.fault.failover_within().is_some() && self.now >= self.scenario.fault_at
     }
 
+    /// Whether the later commands of its batch explain how long `request` took. They may run one after the other.
+    fn has_slow_followers(&self, request: &Request) -> bool {
+        let batch = request.followers.iter().copied().chain([(request.operation, request.home)]);
+        let alone = |(operation, home)| Request { operation, home, followers: Vec::new(), ..request.clone() };
+        let batch = Vec::from_iter(batch.map(alone));
+        // After a failover, any session of the lost region may be remote.
+        let cost = |one: &Request| {
+            one.round_trips(self.scenario) + u32::from(self.loses_region() && one.exposure(self.scenario) != Unrelated)
+        };
+        // If one of them fails, the others are sent again.
+        let attempts = 1 + u32::from(self.scenario.outage_before(self.now).is_some());
+        let total = attempts * batch.iter().map(cost).sum::<u32>();
+        batch.len() > 1 && batch.iter().any(|one| self.is_explained_without(one, total - cost(one)))
+    }
+
+    /// Whether `request` would be within the contract, or expected, had it taken so many round trips less.
+    fn is_explained_without(&self, request: &Request, round_trips: u32) -> bool {
+        let symptom = judge_with_extra(self.scenario, request, round_trips);
+        symptom.is_none_or(|symptom| find(self.scenario, self.now, symptom).is_some())
+    }
+
+    /// Whether `request` succeeded, at most so many round trips later than the contract allows.
+    fn is_late_by(&self, request: &Request, round_trips: u32) -> bool {
+        judge_with_extra(self.scenario, request, round_trips).is_none()
+    }
+
     /// Whether a failover may still be in progress, at the speed that it has with the default lease.
     fn is_failing_over(&self) -> bool {
         self.loses_region() && self.began_within(if self.has(Fault::NoQuorum) { 24 } else { 20 })
@@ -47,18 +74,59 @@ pub const ALL: &[ExpectedFailure] = &[
         name: "one-node-stops-all-regions",
         fault: Fault::NodeKilled,
         matches: |run, symptom| {
-            let is_electing = run.scenario.fault.is_of_one_node() && run.scenario.victim == run.scenario.control_leader;
+            let Scenario { fault, victim, control_leader, .. } = run.scenario;
+            let is_electing = fault.is_of_one_node() && victim == control_leader;
             is_electing
                 && run.began_within(20)
                 && matches!(symptom, Unserved(request, _) if request.operation != Operation::Lock && request.failed_with("no primary"))
         },
     },
+    // The control group's timeouts follow the round trip too slowly, so it has no leader and all leases end.
+    ExpectedFailure {
+        name: "delay-jump-stops-all-regions",
+        fault: Fault::DelayJump,
+        matches: |run, symptom| {
+            run.has(Fault::DelayJump)
+                && matches!(symptom, Unserved(request, _) if request.operation != Operation::Lock && request.failed_with("no primary"))
+        },
+    },
+    // A probe that is late makes its link count as cut, and frames wait for the search for a relay.
+    ExpectedFailure {
+        name: "delay-jump-looks-like-a-partition",
+        fault: Fault::DelayJump,
+        matches: |run, symptom| {
+            let Unserved(request, _) = symptom else { return false };
+            run.has(Fault::DelayJump) && run.began_within(5) && run.is_late_by(request, 1)
+        },
+    },
+    // Callers wait 2 s for it, until they have learned of the new leaders.
+    ExpectedFailure {
+        name: "frozen-node-is-waited-for",
+        fault: Fault::NodeFrozen,
+        matches: |run, symptom| {
+            run.has(Fault::NodeFrozen)
+                && run.began_within(9)
+                && matches!(symptom, Unserved(_, Inside | Dependent | Coordinating))
+        },
+    },
+    // A new leader or primary makes the other regions give up their leases from all grantors.
+    ExpectedFailure {
+        name: "recall-ends-unrelated-read-leases",
+        fault: Fault::RegionKilled,
+        matches: |run, symptom| {
+            let Unserved(request, Unrelated) = symptom else { return false };
+            let is_remote = request.operation == Operation::RepeatedRead && run.scenario.consistency == Strong;
+            is_remote && run.scenario.outage_before(run.now).is_some() && run.is_late_by(request, 1)
+        },
+    },
+    // Streams notice a lost leader only by its silence.
     ExpectedFailure {
         name: "node-loss-fails-confirmations",
         fault: Fault::NodeKilled,
         matches: |run, symptom| {
-            let is_unconfirmed =
-                matches!(symptom, Unserved(request, Inside | Dependent) if request.failed_with("NOREPLICAS"));
+            let Unserved(request, Inside | Dependent) = symptom else { return false };
+            let needs_confirmation = run.scenario.is_ack_geo || request.operation == Operation::Logout;
+            let is_unconfirmed = request.failed_with("NOREPLICAS") || needs_confirmation && request.error.is_none();
             is_unconfirmed && run.scenario.fault.is_of_one_node() && run.began_within(8)
         },
     },
@@ -118,6 +186,26 @@ pub const ALL: &[ExpectedFailure] = &[
         matches: |run, symptom| matches!(symptom, Unserved(_, Coordinating)) && run.is_failing_over(),
     },
     ExpectedFailure {
+        name: "election-outlasts-short-leases",
+        fault: Fault::ShorterLease,
+        matches: |run, symptom| {
+            let is_electing = run.scenario.victim.region == run.scenario.control_leader.region && run.began_within(10);
+            run.has(Fault::ShorterLease)
+                && is_electing
+                && matches!(symptom, Unserved(request, _) if request.failed_with("no primary"))
+        },
+    },
+    // It forwards nothing between becoming primary and getting a lease for the lost region.
+    ExpectedFailure {
+        name: "successor-fails-travellers",
+        fault: Fault::RegionKilled,
+        matches: |run, symptom| {
+            let Unserved(request, Unrelated) = symptom else { return false };
+            let error = format!("of region {} currently have no primary", REGIONS[request.node.region]);
+            run.is_failing_over() && request.home != Home::In(request.node.region) && request.failed_with(&error)
+        },
+    },
+    ExpectedFailure {
         name: "shared-connection-stalls",
         fault: Fault::RegionFrozen,
         matches: |run, symptom| matches!(symptom, BlockedConnection) && (run.is_failing_over() || run.began_within(8)),
@@ -151,6 +239,7 @@ pub const ALL: &[ExpectedFailure] = &[
             is_due && matches!(symptom, Unserved(request, Inside | Dependent) if request.error.is_none())
         },
     },
+    // Scripts run optimistically. One at home is repeated too when a remote one wins.
     ExpectedFailure {
         name: "scripts-starve-in-other-regions",
         fault: Fault::None,
@@ -158,8 +247,8 @@ pub const ALL: &[ExpectedFailure] = &[
             let Unserved(request, exposure) = symptom else { return false };
             let is_remote = request.home != Home::In(request.node.region) || exposure == Inside && run.loses_region();
             request.operation == Operation::Script
-                && is_remote
-                && (request.error.is_none() || request.failed_with("TRYAGAIN"))
+                && (is_remote && (request.error.is_none() || request.failed_with("TRYAGAIN"))
+                    || run.is_late_by(request, 3))
         },
     },
     ExpectedFailure {
@@ -175,12 +264,12 @@ pub const ALL: &[ExpectedFailure] = &[
     ExpectedFailure {
         name: "replies-wait-for-later-commands",
         fault: Fault::None,
-        matches: |_, symptom| matches!(symptom, Unserved(request, _) if request.error.is_none() && request.later_round_trips > 0),
+        matches: |run, symptom| matches!(symptom, Unserved(request, _) if request.error.is_none() && run.has_slow_followers(request)),
     },
     ExpectedFailure {
         name: "rename-races-with-its-move",
         fault: Fault::None,
-        matches: |_, symptom| matches!(symptom, Unserved(request, _) if request.operation == Operation::Move && request.home == Home::Anywhere),
+        matches: |_, symptom| matches!(symptom, Unserved(request, _) if request.operation == Operation::Move && request.home == Home::Anywhere && !request.failed_with("no reply")),
     },
 ];
 

@@ -61,8 +61,9 @@ impl Run {
     /// Fails the run, unless the symptom is expected. Only the first of each kind is reported.
     fn report(&self, symptom: Symptom<'_>, details: String) {
         let now = self.now();
-        self.ledger.note(format_args!("FINDING {symptom}: {details}"));
-        if let Some(name) = expected_failures::find(&self.scenario, now, symptom) {
+        let expected = expected_failures::find(&self.scenario, now, symptom);
+        self.ledger.note(format_args!("FINDING [{}] {symptom}: {details}", expected.unwrap_or("unexpected")));
+        if let Some(name) = expected {
             return self.ledger.count(expected_failures::counter(name));
         }
         let counter = format!("unexpected: {symptom}");

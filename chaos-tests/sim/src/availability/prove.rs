@@ -32,6 +32,9 @@ pub fn run(args: &SimArgs, first_seed: u64) -> anyhow::Result<()> {
         let (name, counter) = (failure.name, expected_failures::counter(failure.name));
         if seen.times(&counter) == 0 {
             let report = search(args, first_seed, (failure.fault, None), |report| {
+                if !report.violations.is_empty() {
+                    print!("FOUND, and not expected: {report}");
+                }
                 seen.merge(&report.coverage);
                 seen.times(&counter) > 0
             })?;

@@ -60,8 +60,8 @@ pub struct Request {
     pub node: Node,
     /// Whether its connection carries the requests of many users.
     pub is_multiplexed: bool,
-    /// The WAN round trips of the commands that were sent in the same write, after it.
-    pub later_round_trips: u32,
+    /// The later commands that had been sent when it became first in line, and so may share its batch.
+    pub followers: Vec<(Operation, Home)>,
     pub sent: Duration,
     /// When it was sent and all earlier replies on its connection had arrived.
     pub first_in_line: Duration,
@@ -76,7 +76,7 @@ impl Request {
             home,
             node,
             is_multiplexed: false,
-            later_round_trips: 0,
+            followers: Vec::new(),
             sent,
             first_in_line: sent,
             ended: sent,
