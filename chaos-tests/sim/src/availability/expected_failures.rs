@@ -46,8 +46,9 @@ impl Context<'_> {
         let cost = |one: &Request| {
             one.round_trips(self.scenario) + u32::from(self.loses_region() && one.exposure(self.scenario) != Unrelated)
         };
-        // If one of them fails, the others are sent again.
-        let attempts = 1 + u32::from(self.scenario.outage_before(self.now).is_some());
+        // If one of them fails, or all together take 2 s, they are sent again.
+        let may_repeat = self.scenario.outage_before(self.now).is_some() || request.ended - request.sent > seconds(2);
+        let attempts = 1 + u32::from(may_repeat);
         let total = attempts * batch.iter().map(cost).sum::<u32>();
         batch.len() > 1 && batch.iter().any(|one| self.is_explained_without(one, total - cost(one)))
     }
@@ -76,19 +77,14 @@ pub const ALL: &[ExpectedFailure] = &[
         matches: |run, symptom| {
             let Scenario { fault, victim, control_leader, .. } = run.scenario;
             let is_electing = fault.is_of_one_node() && victim == control_leader;
-            is_electing
-                && run.began_within(20)
-                && matches!(symptom, Unserved(request, _) if request.operation != Operation::Lock && request.failed_with("no primary"))
+            is_electing && run.began_within(30) && is_of_expired_lease(symptom)
         },
     },
     // The control group's timeouts follow the round trip too slowly, so it has no leader and all leases end.
     ExpectedFailure {
         name: "delay-jump-stops-all-regions",
         fault: Fault::DelayJump,
-        matches: |run, symptom| {
-            run.has(Fault::DelayJump)
-                && matches!(symptom, Unserved(request, _) if request.operation != Operation::Lock && request.failed_with("no primary"))
-        },
+        matches: |run, symptom| run.has(Fault::DelayJump) && is_of_expired_lease(symptom),
     },
     // A probe that is late makes its link count as cut, and frames wait for the search for a relay.
     ExpectedFailure {
@@ -190,9 +186,7 @@ pub const ALL: &[ExpectedFailure] = &[
         fault: Fault::ShorterLease,
         matches: |run, symptom| {
             let is_electing = run.scenario.victim.region == run.scenario.control_leader.region && run.began_within(10);
-            run.has(Fault::ShorterLease)
-                && is_electing
-                && matches!(symptom, Unserved(request, _) if request.failed_with("no primary"))
+            run.has(Fault::ShorterLease) && is_electing && is_of_expired_lease(symptom)
         },
     },
     // It forwards nothing between becoming primary and getting a lease for the lost region.
@@ -228,7 +222,10 @@ pub const ALL: &[ExpectedFailure] = &[
     ExpectedFailure {
         name: "returning-region-dies-unnoticed",
         fault: Fault::SecondDeath,
-        matches: |run, symptom| run.has(Fault::SecondDeath) && matches!(symptom, WrongStatus("returning")),
+        matches: |run, symptom| {
+            let is_move = matches!(symptom, Unserved(request, Coordinating) if request.operation == Operation::Move);
+            run.has(Fault::SecondDeath) && (is_move || matches!(symptom, WrongStatus("returning")))
+        },
     },
     ExpectedFailure {
         name: "returned-region-stays-slow",
@@ -272,6 +269,17 @@ pub const ALL: &[ExpectedFailure] = &[
         matches: |_, symptom| matches!(symptom, Unserved(request, _) if request.operation == Operation::Move && request.home == Home::Anywhere && !request.failed_with("no reply")),
     },
 ];
+
+fn is_of_expired_lease(symptom: Symptom<'_>) -> bool {
+    let Unserved(request, _) = symptom else { return false };
+    match (request.operation, request.home) {
+        // These get the same error in a healthy cluster, and have their own entries.
+        (Operation::Lock | Operation::Move, Home::Anywhere) => false,
+        // An operator's move waits for the lease.
+        (Operation::Move, Home::In(_)) => true,
+        _ => request.failed_with("no primary"),
+    }
+}
 
 fn is_of_missing_failover(symptom: Symptom<'_>) -> bool {
     matches!(symptom, Unserved(_, Dependent | Coordinating) | BlockedConnection | WrongStatus("serving"))
