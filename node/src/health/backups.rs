@@ -37,6 +37,11 @@ fn is_foreign(backup: &Backup, cluster: &ClusterIdentity) -> bool {
     backup.head.as_ref().is_ok_and(|(theirs, _)| cluster.compare(theirs) == ClusterMatch::Different)
 }
 
+/// With credentials that cannot read an S3 object, `backup` replaces it unchecked.
+fn is_unreadable_object(Backup { path, head, .. }: &Backup) -> bool {
+    path.to_ascii_lowercase().starts_with("s3://") && head.as_ref().is_err_and(|error| !error.contains("not found"))
+}
+
 /// The arguments of the fix. It never writes to another cluster's backup, nor to one that is named after an earlier time.
 fn command(newest: Option<&Backup>, area: Option<&str>, region: &SeenRegion, now_ms: u64) -> String {
     let is_foreign = newest.is_some_and(|backup| is_foreign(backup, &region.status.cluster()));
@@ -44,7 +49,7 @@ fn command(newest: Option<&Backup>, area: Option<&str>, region: &SeenRegion, now
     let destination = match newest {
         Some(Backup { path, .. }) if is_foreign && !has_sessions => return format!("restore {}", remedy::word(path)),
         Some(Backup { prefix: Some(prefix), .. }) => prefix.clone(),
-        Some(Backup { path, .. }) if is_foreign => {
+        Some(backup @ Backup { path, .. }) if is_foreign || is_unreadable_object(backup) => {
             let directory = path.trim_end_matches(|letter| letter != '/');
             format!("{directory}{}-{}.sojourn", area.unwrap_or("cluster"), now_ms / 1_000)
         }
@@ -105,6 +110,18 @@ fn problem(
 mod tests {
     use super::*;
     use crate::health::healthy;
+
+    #[test]
+    fn the_fix_does_not_replace_an_object_that_cannot_be_read() {
+        for (error, destination) in
+            [("403 Forbidden", "s3://b/cluster-"), ("Object at location last not found", "s3://b/last ")]
+        {
+            let mut seen = healthy::world();
+            (seen.backups[0].path, seen.backups[0].head) = ("s3://b/last".to_owned(), Err(error.to_owned()));
+            let remedy = judge(&seen, &Thresholds::usual()).expect("known").remove(0).remedy;
+            assert!(remedy.starts_with(&format!("sojourn backup {destination}")), "{remedy}");
+        }
+    }
 
     #[test]
     fn a_backup_has_to_be_recent_and_of_this_world() {
