@@ -6,7 +6,7 @@ use super::{
     contract::{CATCH_UP, FAILBACK, judge_with_extra},
     finding::Symptom::{self, *},
     request::{Exposure::*, Home, Operation, Request},
-    scenario::{Fault, REGIONS, Scenario, seconds},
+    scenario::{Fault, Scenario, seconds},
 };
 use sojourn_core::policy::Consistency::Strong;
 use std::time::Duration;
@@ -187,16 +187,6 @@ pub const ALL: &[ExpectedFailure] = &[
         matches: |run, symptom| {
             let is_electing = run.scenario.victim.region == run.scenario.control_leader.region && run.began_within(10);
             run.has(Fault::ShorterLease) && is_electing && is_of_expired_lease(symptom)
-        },
-    },
-    // It forwards nothing between becoming primary and getting a lease for the lost region.
-    ExpectedFailure {
-        name: "successor-fails-travellers",
-        fault: Fault::RegionKilled,
-        matches: |run, symptom| {
-            let Unserved(request, Unrelated) = symptom else { return false };
-            let error = format!("of region {} currently have no primary", REGIONS[request.node.region]);
-            run.is_failing_over() && request.home != Home::In(request.node.region) && request.failed_with(&error)
         },
     },
     ExpectedFailure {

@@ -265,7 +265,10 @@ impl SessionRouter {
         // If this region stood still for longer than its lease, the clients of these requests gave up long ago, and
         // have asked other regions since. So the requests must not be sent on.
         let began = Instant::now();
-        while !held.group.machine().vouches(&self.leases) {
+        // Its own lease rules that out, also while it waits for the lease of a region that it has just taken over.
+        let own_epoch = || held.group.machine().audit(|state| state.acts_for(self.here));
+        let has_own_lease = || own_epoch().is_some_and(|epoch| self.leases.is_valid(self.here, epoch));
+        while !held.group.machine().vouches(&self.leases) && !has_own_lease() {
             if !self.is_failing_back() || !self.pause_for_failback(self.here, began).await {
                 return Err(WriteError::NotActing(self.here));
             }
