@@ -4,7 +4,7 @@
 use crate::{app::PROGRESS_TIMEOUT, counts::visits};
 use anyhow::{Context, ensure};
 use futures::future::try_join_all;
-use sojourn_admin::api::{DrainRegion, DrainWhatIf, Draining, List, Page, RegionStatus, Session as Shown, Which};
+use sojourn_admin::api::{DrainRegion, Draining, List, Page, RegionName, RegionStatus, Session as Shown, Which};
 use sojourn_client::{Client, Error, NewSession, Put, Session, SessionId};
 use sojourn_core::Slot;
 use sojourn_test_kit::{
@@ -186,7 +186,7 @@ fn post(asked: &Region, path: &str, body: &impl serde::Serialize) -> anyhow::Res
 
 /// What would become of them is said, and nothing happens.
 fn foreseen(world: &Cluster, all: u64) -> anyhow::Result<()> {
-    let said = post(&world.regions()[2], "/v1/regions/drain/plan", &DrainWhatIf { region: "na".to_owned() })?;
+    let said = post(&world.regions()[2], "/v1/regions/drain/plan", &RegionName { region: "na".to_owned() })?;
     let draining: Draining = serde_json::from_str(&said)?;
     ensure!(draining.stays.is_empty() && draining.sessions() == all, "{draining:?} of {all}");
     ensure!(draining.goes.iter().all(|goes| goes.region != "na"), "{draining:?}");

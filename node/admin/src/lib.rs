@@ -5,10 +5,15 @@ pub mod api;
 mod dashboard;
 mod metrics;
 mod node;
+#[cfg(test)]
+mod openapi;
+mod operation;
 mod probes;
-mod seen;
+pub mod status;
 
-pub use seen::{Backup, Judge, Seen, SeenNode, SeenRegion};
+pub use admin::operations;
+pub use operation::{Call, EncodedCall, Html, Operation, PlainText, WebSocket};
+pub use status::snapshot::{Backup, Judge, Seen, SeenNode, SeenRegion};
 
 use admin::HttpError;
 use axum::{
@@ -106,14 +111,9 @@ impl Endpoint {
             names: Arc::default(),
         };
         let watcher = Watcher::start(node.clone(), options.judge);
-        let router = Router::new()
-            .merge(probes::of_the_process())
-            .merge(probes::routes())
-            .merge(metrics::routes())
+        let router = admin::routes(&node)
             .merge(dashboard::routes())
-            .route("/dashboard", get(dashboard::page))
             .route("/sojourn.sessions.v1.Sessions/{call}", post(wrong_port))
-            .nest("/v1", admin::routes(&node))
             .with_state(node)
             .layer(Extension(watcher))
             .fallback(admin::unknown_path);
@@ -158,7 +158,8 @@ impl Endpoint {
     /// The routes while the node starts: the process is alive, the node is not ready, and what it waits for.
     fn starting(self: Arc<Self>) -> Router {
         Router::new()
-            .merge(probes::of_the_process())
+            .route("/", get(probes::home))
+            .route("/livez", get(probes::alive))
             .merge(dashboard::routes())
             .route("/dashboard", get(async |headers: HeaderMap| dashboard::plain(&headers)))
             .route("/readyz", get(not_ready))

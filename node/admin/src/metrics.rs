@@ -2,17 +2,11 @@
 
 use super::{Node, admin::HttpError};
 use axum::{
-    Router,
     http::{StatusCode, header},
     response::IntoResponse,
-    routing::get,
 };
 
-pub(super) fn routes() -> Router<Node> {
-    Router::new().route("/metrics", get(metrics))
-}
-
-async fn metrics(node: Node) -> Result<impl IntoResponse, HttpError> {
+pub(super) async fn metrics(node: Node) -> Result<impl IntoResponse, HttpError> {
     written(node.metrics.text())
 }
 

@@ -2,25 +2,18 @@
 
 use super::{Node, dashboard};
 use axum::{
-    Router,
     http::{HeaderMap, StatusCode},
     response::{IntoResponse, Redirect, Response},
-    routing::get,
 };
 use sojourn_cluster::region::backend::Topology;
 use std::time::Duration;
 
-/// The routes that need only the process, not its node.
-pub(super) fn of_the_process<S: Clone + Send + Sync + 'static>() -> Router<S> {
-    Router::new().route("/", get(home)).route("/livez", get(async || "ok\n"))
-}
-
-pub(super) fn routes() -> Router<Node> {
-    Router::new().route("/readyz", get(ready))
+pub(super) async fn alive() -> &'static str {
+    "ok\n"
 }
 
 /// Browsers get the dashboard, others an overview.
-async fn home(headers: HeaderMap) -> Response {
+pub(super) async fn home(headers: HeaderMap) -> Response {
     if dashboard::is_browser(&headers) { Redirect::to("dashboard").into_response() } else { HOME.into_response() }
 }
 
@@ -62,7 +55,7 @@ Admin API (JSON; from this machine or with credentials), as used by `sojourn clu
 Users, regions, migrations, keys, backups and the audit log have their own paths under /v1/; see the manual.
 ";
 
-async fn ready(node: Node) -> (StatusCode, String) {
+pub(super) async fn ready(node: Node) -> (StatusCode, String) {
     judged(&node.backend.topology(), node.started.elapsed())
 }
 

@@ -12,7 +12,7 @@ use super::{
 };
 use anyhow::bail;
 use clap::{Args, Subcommand};
-use sojourn_admin::api::audit::{VerifiedAudit, Wanted};
+use sojourn_admin::{api::audit::AuditQuery, operations};
 use source::{Source, merge};
 use std::{path::PathBuf, time::Duration};
 
@@ -95,9 +95,9 @@ struct Filters {
 }
 
 impl Filters {
-    fn query(self, after: Option<u64>, limit: usize) -> Wanted {
+    fn query(self, after: Option<u64>, limit: usize) -> AuditQuery {
         let Self { since, who, action } = self;
-        Wanted { after, limit: Some(limit), who, action, since: since.map(|ms| now_ms().saturating_sub(ms)) }
+        AuditQuery { after, limit: Some(limit), who, action, since: since.map(|ms| now_ms().saturating_sub(ms)) }
     }
 }
 
@@ -138,7 +138,7 @@ pub async fn nodes(client: Client, all: bool) -> anyhow::Result<(Vec<Client>, Ve
 }
 
 /// What each query selects at each node. Says which nodes are missing.
-async fn sources(client: Client, all: bool, queries: &[Wanted]) -> anyhow::Result<Vec<Source>> {
+async fn sources(client: Client, all: bool, queries: &[AuditQuery]) -> anyhow::Result<Vec<Source>> {
     let (clients, missing) = nodes(client, all).await?;
     if !missing.is_empty() {
         output::say(&format!("Entries from unreachable nodes are missing: {}.\n", missing.join(", ")));
@@ -162,7 +162,8 @@ async fn pages(sources: &mut [Source]) -> anyhow::Result<Vec<Found>> {
 /// # Errors
 /// A node does not answer any more.
 pub async fn about_sessions(client: &Client, since: Option<u64>) -> anyhow::Result<Vec<Found>> {
-    let query = |action: &str| Wanted { limit: Some(1_000), action: Some(action.into()), since, ..Wanted::default() };
+    let query =
+        |action: &str| AuditQuery { limit: Some(1_000), action: Some(action.into()), since, ..AuditQuery::default() };
     pages(&mut sources(client.clone(), true, &["session.", "namespace."].map(query)).await?).await
 }
 
@@ -200,7 +201,7 @@ async fn verify(client: Client, all: bool) -> anyhow::Result<()> {
     let (clients, missing) = nodes(client, all).await?;
     let mut flaws: Vec<String> = missing.iter().map(|node| format!("{node} is unreachable")).collect();
     for client in clients {
-        let verified: VerifiedAudit = client.get("/v1/audit/verify").await?;
+        let verified = client.call(operations::verify_audit_log()).await?;
         match &verified.report.flaw {
             Some(flaw) => flaws.push(format!("{}: {flaw}", verified.node)),
             None => output::print(&lines::checked(&verified))?,

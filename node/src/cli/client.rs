@@ -1,30 +1,27 @@
-//! A client for a node's administration API: small HTTP/1 requests with JSON in both directions.
+//! The client of the admin API: picks a node, sends it one of the [`operations`], and decodes the reply.
+
+mod transport;
 
 use super::profile::{Access, HEADING, WhoArgs};
-use crate::address::host;
 use anyhow::{Context, anyhow, bail};
-use bytes::Bytes;
-use futures::future::BoxFuture;
-use http_body_util::{BodyExt, Full};
-use hyper::{Method, Request, StatusCode, header};
-use hyper_util::rt::TokioIo;
+use futures::future::{BoxFuture, FutureExt};
 use parking_lot::Mutex;
-use serde::{Serialize, de::DeserializeOwned};
-use sojourn_admin::api::{Problem, Status};
+use reqwest::StatusCode;
+use serde::de::DeserializeOwned;
+use sojourn_admin::{
+    Call, EncodedCall, PlainText,
+    api::{Problem, Status},
+    operations,
+};
 use std::{
     collections::BTreeSet,
     fs::File,
-    io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
+    net::{IpAddr, SocketAddr},
     path::Path,
     sync::Arc,
     time::Duration,
 };
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    net::{TcpSocket, TcpStream, lookup_host},
-};
-use tokio_rustls::rustls::pki_types::ServerName;
+use transport::{Failure, Reply};
 
 /// The HTTP addresses of the first region that `sojourn dev` starts.
 pub const NODES: &str = "127.0.0.1:7402,127.0.0.1:7412,127.0.0.1:7422";
@@ -32,14 +29,8 @@ pub const NODES: &str = "127.0.0.1:7402,127.0.0.1:7412,127.0.0.1:7422";
 /// The port of a node whose address has none: the one at which nodes listen unless they are told otherwise.
 const PORT: u16 = 7402;
 
-/// How long to wait for a connection.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-
 /// How long a node may take to show that it lives, while there are others to ask.
 const LIVES_WITHIN: Duration = Duration::from_secs(1);
-
-/// How long to wait for an answer. This is longer than a node waits for its region.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Selects the nodes to ask.
 #[derive(Clone, Debug, clap::Args)]
@@ -172,83 +163,32 @@ impl Client {
         Self { nodes: vec![node.to_owned()], ..self.clone() }
     }
 
-    /// `GET path`, for pages that are text.
+    /// Calls an operation that returns text.
     ///
     /// # Errors
     /// No node is up, or the node has no such page.
-    pub async fn text(&self, path: &str) -> anyhow::Result<String> {
-        let access = (*self.access).as_ref().map_err(|error| anyhow!("{error:#}"))?;
-        let (node, host, stream) = self.connect(access).await?;
-        let request = Request::builder().uri(path).header(header::HOST, host).body(Full::new(Bytes::new()))?;
-        let answered = tokio::time::timeout(ANSWER_TIMEOUT, exchange(stream, request)).await;
-        let answered = answered.with_context(|| format!("node {node} did not answer within {ANSWER_TIMEOUT:?}"))?;
-        let (status, bytes) = answered.with_context(|| format!("the connection to node {node} was lost"))?;
+    pub async fn text(&self, call: Call<PlainText>) -> anyhow::Result<String> {
+        let Reply { node, status, bytes } = self.send(&call.encoded()?).await?;
         if !status.is_success() {
             bail!(answered_oddly(&node, status, &bytes));
         }
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 
-    /// `GET path`.
+    /// The status of the region.
+    ///
+    /// # Errors
+    /// As [`Client::call`].
+    pub async fn status(&self) -> anyhow::Result<Status> {
+        self.call(operations::get_status()).await
+    }
+
+    /// Calls an operation that returns JSON.
     ///
     /// # Errors
     /// No node is up, or the node refuses the request. The text says what to do.
-    pub async fn get<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<T> {
-        self.call(Method::GET, path, None::<&()>).await
-    }
-
-    /// `GET /v1/status`.
-    ///
-    /// # Errors
-    /// As [`Client::get`].
-    pub async fn status(&self) -> anyhow::Result<Status> {
-        self.get("/v1/status").await
-    }
-
-    /// `POST path`.
-    ///
-    /// # Errors
-    /// As [`Client::get`].
-    pub async fn post<T: DeserializeOwned>(&self, path: &str, body: &impl Serialize) -> anyhow::Result<T> {
-        self.call(Method::POST, path, Some(body)).await
-    }
-
-    /// `PATCH path`.
-    ///
-    /// # Errors
-    /// As [`Client::get`].
-    pub async fn patch<T: DeserializeOwned>(&self, path: &str, body: &impl Serialize) -> anyhow::Result<T> {
-        self.call(Method::PATCH, path, Some(body)).await
-    }
-
-    /// `DELETE path`.
-    ///
-    /// # Errors
-    /// As [`Client::get`].
-    pub async fn delete<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<T> {
-        self.call(Method::DELETE, path, None::<&()>).await
-    }
-
-    async fn call<T: DeserializeOwned>(
-        &self,
-        method: Method,
-        path: &str,
-        body: Option<&impl Serialize>,
-    ) -> anyhow::Result<T> {
-        let body = body.map(serde_json::to_vec).transpose()?;
-        let access = (*self.access).as_ref().map_err(|error| anyhow!("{error:#}"))?;
-        let (node, host, stream) = self.connect(access).await?;
-        let mut request = Request::builder().method(method).uri(path).header(header::HOST, host);
-        if let Some(authorization) = &access.authorization {
-            request = request.header(header::AUTHORIZATION, authorization);
-        }
-        if body.is_some() {
-            request = request.header(header::CONTENT_TYPE, "application/json");
-        }
-        let request = request.body(Full::new(Bytes::from(body.unwrap_or_default())))?;
-        let answered = tokio::time::timeout(ANSWER_TIMEOUT, exchange(stream, request)).await;
-        let answered = answered.with_context(|| format!("node {node} did not answer within {ANSWER_TIMEOUT:?}"))?;
-        let (status, bytes) = answered.map_err(|error| broke_off(&node, error))?;
+    pub async fn call<T: DeserializeOwned>(&self, call: Call<T>) -> anyhow::Result<T> {
+        let Reply { node, status, bytes } = self.send(&call.encoded()?).await?;
         if status.is_success() {
             return serde_json::from_slice(&bytes).with_context(|| {
                 format!(
@@ -283,41 +223,27 @@ impl Client {
     }
 
     fn lives(self) -> BoxFuture<'static, bool> {
-        Box::pin(async move { matches!(tokio::time::timeout(LIVES_WITHIN, self.text("/livez")).await, Ok(Ok(_))) })
+        Box::pin(async move {
+            matches!(tokio::time::timeout(LIVES_WITHIN, self.text(operations::check_liveness())).await, Ok(Ok(_)))
+        })
     }
 
-    /// Connects to the first node that accepts a connection. Only connecting is retried on other nodes: once a
-    /// request was sent, it may have been executed. Returns the node's address and what to call its host.
-    async fn connect(&self, access: &Access) -> anyhow::Result<(String, String, Box<dyn Stream>)> {
-        let (mut reasons, mut disbelief) = (BTreeSet::new(), None);
+    /// Sends a call to the first node that accepts a connection. Only connecting is retried on other nodes: once a
+    /// request was sent, it may have been executed.
+    async fn send(&self, call: &EncodedCall) -> anyhow::Result<Reply> {
+        let access = (*self.access).as_ref().map_err(|error| anyhow!("{error:#}"))?;
+        let (mut reasons, mut tls_error) = (BTreeSet::new(), None);
         for node in self.in_order().await {
-            let (is_secure, address) = access.way_to(node);
-            let address = with_port(address);
-            let reached = reach(&address, access.authorization.is_none());
-            let (host_name, stream) = match tokio::time::timeout(CONNECT_TIMEOUT, reached).await {
-                Ok(Ok(reached)) => reached,
-                Ok(Err(error)) => {
-                    reasons.insert(error.to_string());
-                    continue;
-                }
-                Err(_) => {
-                    reasons.insert(format!("timed out after {CONNECT_TIMEOUT:?}"));
-                    continue;
-                }
-            };
-            if !is_secure {
-                return Ok((address, host_name, Box::new(stream)));
-            }
-            let name = ServerName::try_from(host(&address).to_owned())?;
-            match tokio::time::timeout(CONNECT_TIMEOUT, access.connector()?.connect(name, stream)).await {
-                Ok(Ok(stream)) => return Ok((address, host_name, Box::new(stream))),
-                Ok(Err(error)) => disbelief = Some(format!("TLS handshake with {address} failed: {error}")),
-                Err(_) => disbelief = Some(format!("TLS handshake with {address} timed out")),
+            match transport::send(access, node, call).boxed().await {
+                Ok(reply) => return Ok(reply),
+                Err(Failure::Connect(reason)) => drop(reasons.insert(reason)),
+                Err(Failure::Handshake(reason)) => tls_error = Some(reason),
+                Err(Failure::Fatal(error)) => return Err(error),
             }
         }
-        if let Some(disbelief) = disbelief {
+        if let Some(tls_error) = tls_error {
             bail!(
-                "{disbelief}\n  pass the CA certificate with --ca-cert, and a host name from the node's certificate \
+                "{tls_error}\n  pass the CA certificate with --ca-cert, and a host name from the node's certificate \
                  with --node; prefix the address with http:// to connect without TLS"
             );
         }
@@ -330,39 +256,6 @@ impl Client {
         let reasons = reasons.into_iter().collect::<Vec<_>>().join("; ");
         bail!("cannot connect to a node at {}: {reasons}\n  {mend}", self.nodes.join(", "))
     }
-}
-
-/// Connects to a node. Returns what to call its host, too.
-async fn reach(address: &str, has_no_login: bool) -> io::Result<(String, TcpStream)> {
-    if has_no_login && let Some(stream) = reach_here(address).await {
-        return Ok(("localhost".to_owned(), stream));
-    }
-    Ok((address.to_owned(), TcpStream::connect(address).await?))
-}
-
-/// Connects from the loopback to a node of this machine that listens at another address. By that the node knows that somebody here asks,
-/// who needs no login. `None` if it is elsewhere.
-async fn reach_here(address: &str) -> Option<TcpStream> {
-    let node = lookup_host(address).await.ok()?.next().filter(|node| !node.ip().is_loopback())?;
-    // Only addresses of this machine can be taken.
-    let _taken = UdpSocket::bind((node.ip(), 0)).ok()?;
-    let (socket, loopback) = match node {
-        SocketAddr::V4(_) => (TcpSocket::new_v4(), IpAddr::from(Ipv4Addr::LOCALHOST)),
-        SocketAddr::V6(_) => (TcpSocket::new_v6(), IpAddr::from(Ipv6Addr::LOCALHOST)),
-    };
-    let socket = socket.ok()?;
-    socket.bind(SocketAddr::new(loopback, 0)).ok()?;
-    socket.connect(node).await.ok()
-}
-
-/// The error of a connection that ended before the answer had.
-fn broke_off(node: &str, error: anyhow::Error) -> anyhow::Error {
-    // A gRPC port begins to speak by itself. The library has no better name for that.
-    let speaks_first = || format!("{error:#}").contains("received unexpected message");
-    if error.downcast_ref::<hyper::Error>().is_some_and(hyper::Error::is_parse) || speaks_first() {
-        return anyhow!("{node} does not speak HTTP: use the node's HTTP port ({PORT} by default)");
-    }
-    error.context(format!("the connection to node {node} was lost; the request may or may not have been executed"))
 }
 
 /// The error of an answer that is not in JSON. Nodes tell those who need TLS in a line of text.
@@ -379,15 +272,6 @@ fn answered_oddly(node: &str, status: StatusCode, bytes: &[u8]) -> String {
     }
 }
 
-/// Text as one segment of a path, or as a value in a query.
-pub fn encoded(text: &str) -> String {
-    let letter = |byte: u8| match byte {
-        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'_' | b'-' => char::from(byte).to_string(),
-        _ => format!("%{byte:02X}"),
-    };
-    text.bytes().map(letter).collect()
-}
-
 /// The address with a port.
 fn with_port(address: &str) -> String {
     match address.trim_matches(['[', ']']).parse::<IpAddr>() {
@@ -397,41 +281,9 @@ fn with_port(address: &str) -> String {
     }
 }
 
-/// A connection with or without TLS.
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
-
-async fn exchange(stream: Box<dyn Stream>, request: Request<Full<Bytes>>) -> anyhow::Result<(StatusCode, Bytes)> {
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    let connection = tokio::spawn(connection);
-    let response = sender.send_request(request).await?;
-    let status = response.status();
-    let bytes = response.into_body().collect().await?.to_bytes();
-    connection.abort();
-    Ok((status, bytes))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tokio::{io::AsyncWriteExt, net::TcpListener};
-
-    #[tokio::test]
-    async fn a_grpc_port_is_told_from_that_of_http() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("an address");
-        let server = async {
-            let (mut stream, _) = listener.accept().await.expect("a caller");
-            // The settings by which HTTP/2 begins.
-            stream.write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0]).await.expect("sent");
-            stream
-        };
-        let (client, _open) = tokio::join!(TcpStream::connect(address), server);
-        let answered = exchange(Box::new(client.expect("connected")), Request::new(Full::default())).await;
-        let told = broke_off("na-0:7400", answered.expect_err("no HTTP")).to_string();
-        assert!(told.contains("does not speak HTTP"), "{told}");
-    }
 
     #[test]
     fn an_address_without_a_port_has_the_usual_one() {

@@ -15,7 +15,10 @@ use super::{
     watch::Shown,
 };
 use clap::{Args, Subcommand};
-use sojourn_admin::api::{AddMember, Added, Addresses, Done, Member, Rebalance, Replica, Status, Transfer, WhatIf};
+use sojourn_admin::{
+    api::{AddMember, Added, Addresses, Member, Replica, Status, Transfer, WhatIf},
+    operations,
+};
 use sojourn_core::clock::is_off;
 use sojourn_gateway::notation::about;
 
@@ -96,12 +99,12 @@ pub async fn run(args: ClusterArgs) -> anyhow::Result<()> {
         Act::Members(shown) => shown.run(&client, Client::status, members).await,
         Act::AddNode { name, plan, .. } if plan.dry_run => {
             let what_if = WhatIf { joining: Some(name), ..WhatIf::default() };
-            let moves: Rebalance = client.post("/v1/rebalance/plan", &what_if).await?;
+            let moves = client.call(operations::plan_rebalance(&what_if)).await?;
             plan.print(&moves, rebalance::page)
         }
         Act::AddNode { name, peers, resp, grpc, http, plan: _ } => {
             let body = AddMember { node: name.clone(), addresses: Addresses { peers, resp, grpc, http } };
-            let Added { id } = client.post("/v1/members", &body).await?;
+            let Added { id } = client.call(operations::add_node(&body)).await?;
             output::print(&format!(
                 "{name} will be node {id}. Start it on its machine, with TLS certificates or `--insecure` to match \
                  the other nodes:\n  {}\n",
@@ -120,7 +123,7 @@ pub async fn run(args: ClusterArgs) -> anyhow::Result<()> {
         Act::TransferLeader { group, to } => {
             let to = drain::member(&client.status().await?, &to).map_or(to, |member| member.node.clone());
             let body = Transfer { group: group.clone(), to: to.clone() };
-            let Done { .. } = client.post("/v1/groups/transfer", &body).await?;
+            client.call(operations::transfer_leadership(&body)).await?;
             output::print(&format!("{to} leads {}\n", group_label(&group)))
         }
     }

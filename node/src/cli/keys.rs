@@ -10,7 +10,10 @@ use super::{
 use anyhow::{Context, ensure};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clap::{Args, Subcommand};
-use sojourn_admin::api::{SealingKey, SealingKeys};
+use sojourn_admin::{
+    api::{SealingKey, SealingKeys},
+    operations,
+};
 use sojourn_cluster::pipeline::encode::{
     Keys,
     key_ring::{KEY_BYTES, is_name},
@@ -77,7 +80,7 @@ pub async fn run(args: KeysArgs) -> anyhow::Result<()> {
         }
         Act::Show(how) => {
             let client = Client::new(&args.node);
-            how.run(&client, async |client: &Client| client.get("/v1/keys").await, shown).await
+            how.run(&client, async |client: &Client| client.call(operations::list_keys()).await, shown).await
         }
     }
 }

@@ -1,16 +1,19 @@
 //! `sojourn migrate`: moves the sessions of an application from another store to Sojourn, phase by phase, and back.
 
 use super::{
-    client::{Client, NodeArgs, encoded},
+    client::{Client, NodeArgs},
     consent::{ConsentArgs, is_attended},
     flags::{Flags, Table},
     output::{self, Format},
     watch::Shown,
 };
 use clap::{Arg, Args, Subcommand};
-use sojourn_admin::api::{
-    AdvanceMigration, BeginMigration, CheckStore, Done, ListUnreadable, MigrationList, MigrationStatus, PauseMigration,
-    RollBack, StoreStatus, UnreadablePage, VerifyMigration,
+use sojourn_admin::{
+    api::{
+        AdvanceMigration, AdvanceWait, BeginMigration, CheckStore, CheckedFor, ListUnreadable, MigrationList,
+        MigrationStatus, PauseMigration, RollBack, VerifyMigration,
+    },
+    operations,
 };
 use std::time::{Duration, Instant};
 
@@ -167,8 +170,8 @@ pub async fn run(args: MigrateArgs) -> anyhow::Result<()> {
     let client = Client::new(&args.node);
     let status: MigrationStatus = match args.act {
         Act::Start { namespace, store: Flags { given: store, .. }, phase, add, dry_run, force, consent, output } => {
-            let check = format!("/v1/migrations/check?phase={phase}&add={add}&namespace={}", encoded(&namespace));
-            let found: StoreStatus = client.post(&check, &CheckStore { store: store.clone() }).await?;
+            let check = CheckedFor { namespace: Some(namespace.clone()), phase, add };
+            let found = client.call(operations::check_store(&check, &CheckStore { store: store.clone() })).await?;
             if dry_run {
                 return output.print(&found, |found| show::store(found) + "Nothing was changed.\n");
             }
@@ -176,18 +179,22 @@ pub async fn run(args: MigrateArgs) -> anyhow::Result<()> {
             if force || found.obstacles.is_empty() {
                 consent.ask(&(show::store(&found) + &show::begin(&namespace, phase, add)))?;
             }
-            let begun = client.post("/v1/migrations", &BeginMigration { namespace, store, phase, force, add }).await?;
+            let begun = client
+                .call(operations::start_migration(&BeginMigration { namespace, store, phase, force, add }))
+                .await?;
             return output.print(&begun, show::status);
         }
         Act::Status { namespace, shown } => {
             let ask = async |client: &Client| match &namespace {
-                Some(name) => Ok(MigrationList { migrations: vec![client.get(&path(name, "")).await?] }),
-                None => client.get("/v1/migrations").await,
+                Some(name) => {
+                    Ok(MigrationList { migrations: vec![client.call(operations::get_migration(name)).await?] })
+                }
+                None => client.call(operations::list_migrations()).await,
             };
             return shown.run(&client, ask, show::all).await;
         }
         Act::Advance { namespace, percent, force, consent } => {
-            let now: MigrationStatus = client.get(&path(&namespace, "")).await?;
+            let now = client.call(operations::get_migration(&namespace)).await?;
             // Scripts are told what has happened, after it has.
             if let Some(foreseen) = show::advance(&now, percent, force).filter(|_| is_attended()) {
                 consent.ask(&foreseen)?;
@@ -195,7 +202,7 @@ pub async fn run(args: MigrateArgs) -> anyhow::Result<()> {
             advance(&client, &namespace, AdvanceMigration { percent, force }).await?
         }
         Act::Rollback { namespace, to, consent } => {
-            let now: MigrationStatus = client.get(&path(&namespace, "")).await?;
+            let now = client.call(operations::get_migration(&namespace)).await?;
             let to_phase = to.unwrap_or(now.current_phase.saturating_sub(1));
             // The node refuses any other, so nothing is to be foreseen.
             if to_phase < now.current_phase
@@ -203,21 +210,23 @@ pub async fn run(args: MigrateArgs) -> anyhow::Result<()> {
             {
                 consent.ask(&foreseen)?;
             }
-            let asked: MigrationStatus = client.post(&path(&namespace, "/rollback"), &RollBack { to }).await?;
+            let asked = client.call(operations::roll_back_migration(&namespace, &RollBack { to })).await?;
             let target = asked.returns_to.unwrap_or(to_phase);
             let goes_on = |status: &MigrationStatus| status.returns_to.is_some();
             let status = follow(&client, asked, goes_on).await?;
             let is_overtaken = status.returns_to.unwrap_or(status.current_phase) > target;
             return completed(&status, "rollback", Ending::of(goes_on(&status), is_overtaken));
         }
-        Act::Pause { namespace } => client.post(&path(&namespace, "/pause"), &PauseMigration { paused: true }).await?,
+        Act::Pause { namespace } => {
+            client.call(operations::pause_migration(&namespace, &PauseMigration { paused: true })).await?
+        }
         Act::Resume { namespace } => {
-            client.post(&path(&namespace, "/pause"), &PauseMigration { paused: false }).await?
+            client.call(operations::pause_migration(&namespace, &PauseMigration { paused: false })).await?
         }
         Act::Verify { namespace, sessions } => {
-            let before: MigrationStatus = client.get(&path(&namespace, "")).await?;
+            let before = client.call(operations::get_migration(&namespace)).await?;
             let asked = VerifyMigration { sessions: sessions.unwrap_or(u64::MAX) };
-            let asked = client.post(&path(&namespace, "/verify"), &asked).await?;
+            let asked = client.call(operations::verify_migration(&namespace, &asked)).await?;
             let is_overtaken = |status: &MigrationStatus| sessions.is_none() && status.since != before.since;
             let goes_on = |status: &MigrationStatus| sessions.is_none() && status.is_copying() && !is_overtaken(status);
             let status = follow(&client, asked, goes_on).await?;
@@ -226,8 +235,7 @@ pub async fn run(args: MigrateArgs) -> anyhow::Result<()> {
         Act::Unreadable { namespace } => {
             let mut from = None;
             loop {
-                let page: UnreadablePage =
-                    client.post(&path(&namespace, "/unreadable"), &ListUnreadable { from }).await?;
+                let page = client.call(operations::list_unreadable(&namespace, &ListUnreadable { from })).await?;
                 for entry in &page.entries {
                     output::print(&format!("{}\n", serde_json::to_string(entry)?))?;
                 }
@@ -238,9 +246,9 @@ pub async fn run(args: MigrateArgs) -> anyhow::Result<()> {
             }
         }
         Act::Finish { namespace, consent } => {
-            let now: MigrationStatus = client.get(&path(&namespace, "")).await?;
+            let now = client.call(operations::get_migration(&namespace)).await?;
             consent.ask(&show::end(&now))?;
-            let Done { .. } = client.delete(&path(&namespace, "")).await?;
+            client.call(operations::end_migration(&namespace)).await?;
             return output::print(&format!("The migration of {namespace} is finished.\n"));
         }
     };
@@ -286,21 +294,21 @@ fn completed(status: &MigrationStatus, what: &str, ending: Ending) -> anyhow::Re
 
 /// Begins the next phase. This waits for the comparison before phase 4 by itself, so that it can show the progress.
 async fn advance(client: &Client, namespace: &str, asked: AdvanceMigration) -> anyhow::Result<MigrationStatus> {
-    let (status, advance) = (path(namespace, ""), path(namespace, "/advance?wait=false"));
+    let advance = || client.call(operations::advance_migration(namespace, &AdvanceWait { wait: Some(false) }, &asked));
     // Somebody else's comparison may have to end first.
     for _ in 0..2 {
-        let refused = match client.post(&advance, &asked).await {
+        let refused = match advance().await {
             Ok(advanced) => return Ok(advanced),
             Err(refused) => refused,
         };
-        let Ok(now) = client.get::<MigrationStatus>(&status).await else { return Err(refused) };
+        let Ok(now) = client.call(operations::get_migration(namespace)).await else { return Err(refused) };
         let compares =
             now.current_phase == 3 && now.progress.was_copied && (now.is_copying() || now.progress.is_awaited);
         if !compares || follow(client, now, MigrationStatus::is_copying).await?.is_copying() {
             return Err(refused);
         }
     }
-    client.post(&advance, &asked).await
+    advance().await
 }
 
 /// Waits while something `goes_on` and gets on, and says now and then how far it is. Returns the last state.
@@ -313,7 +321,7 @@ async fn follow(
     while goes_on(&status) && !status.paused && moved.elapsed() < STANDS_STILL {
         tokio::time::sleep(LOOK_EVERY).await;
         let reached = (status.current_phase, status.progress.seen);
-        status = client.get(&path(&status.namespace, "")).await?;
+        status = client.call(operations::get_migration(&status.namespace)).await?;
         if (status.current_phase, status.progress.seen) != reached {
             moved = Instant::now();
         }
@@ -323,10 +331,6 @@ async fn follow(
         }
     }
     Ok(status)
-}
-
-fn path(namespace: &str, rest: &str) -> String {
-    format!("/v1/migrations/{}{rest}", encoded(namespace))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ mod stay;
 mod whereabouts;
 
 use super::{
-    client::{Client, NodeArgs, encoded},
+    client::{Client, NodeArgs},
     consent::{ConsentArgs, or_why_not},
     flags::{Flags, Table},
     output::{self, table},
@@ -13,7 +13,10 @@ use super::{
     watch::Shown,
 };
 use clap::{Arg, Args, Subcommand};
-use sojourn_admin::api::{Areas, Change, Counted, Create, Created, Done, Namespace, Namespaces, Which};
+use sojourn_admin::{
+    api::{Change, Counted, Create, Created, Namespace, Which},
+    operations,
+};
 use sojourn_gateway::notation::{SETTINGS, about_bytes};
 use std::collections::BTreeMap;
 
@@ -133,14 +136,14 @@ pub async fn run(args: NamespaceArgs) -> anyhow::Result<()> {
         Act::Create { name, settings: Flags { given: settings, .. }, password, wait } => {
             let stays = stay::wanted(&settings) == Some(true);
             if stays
-                && let Ok(areas) = client.get(AREAS).await
+                && let Ok(areas) = client.call(operations::get_areas()).await
                 && let Some(text) = stay::tightening(&name, &areas)
             {
                 output::say(&text);
             }
             let body = Create { namespace: name.clone(), settings, password_hash: password.hash()? };
             let open = body.password_hash.is_none();
-            let Created { id } = client.post("/v1/namespaces", &body).await?;
+            let Created { id } = client.call(operations::create_namespace(&body)).await?;
             let note = if open {
                 "\nIt has no password, so it accepts only users with a grant and clients on a node's own machine."
             } else {
@@ -162,37 +165,41 @@ pub async fn run(args: NamespaceArgs) -> anyhow::Result<()> {
                 consent.ask(&text)?;
             }
             let body = Change { settings, password_hash };
-            let changed: Namespace = client.patch(&path(&name), &body).await?;
+            let changed = client.call(operations::change_namespace(&name, &body)).await?;
             output::print(&details(&changed))?;
             let Some(stays) = stays else { return Ok(()) };
             stay::wait(&client, wait, &name, stays).await
         }
         Act::Where { name, shown } => {
-            let path = path(&name) + "/where";
-            shown.run(&client, async |client: &Client| client.get(&path).await, whereabouts::page).await
+            shown
+                .run(
+                    &client,
+                    async |client: &Client| client.call(operations::get_residency_report(&name)).await,
+                    whereabouts::page,
+                )
+                .await
         }
         Act::Show { name, shown } => {
-            let path = path(&name);
-            shown.run(&client, async |client: &Client| client.get(&path).await, details).await
+            shown
+                .run(&client, async |client: &Client| client.call(operations::get_namespace(&name)).await, details)
+                .await
         }
         Act::List(shown) => {
-            let ask = async |client: &Client| Ok(client.get::<Namespaces>("/v1/namespaces").await?.namespaces);
+            let ask = async |client: &Client| Ok(client.call(operations::list_namespaces()).await?.namespaces);
             shown.run(&client, ask, |namespaces: &Vec<Namespace>| lines(namespaces)).await
         }
         Act::Drop { name, consent } => {
             let which = Which { namespace: name.clone(), ..Which::default() };
-            let counted = client.post("/v1/sessions/count", &which).await;
+            let counted = client.call(operations::count_sessions(&which)).await;
             // The node refuses that one, and says why.
             if name != "default" {
                 consent.ask_for_name(&name, &or_why_not(counted.map(|counted| dropped(&name, counted)))?)?;
             }
-            let Done { .. } = client.delete(&path(&name)).await?;
+            client.call(operations::drop_namespace(&name)).await?;
             output::print(&format!("Dropped namespace {name}.\n"))
         }
     }
 }
-
-const AREAS: &str = "/v1/regions/areas";
 
 /// What a change of `stay` means; `None` if it is none.
 async fn foreseen(
@@ -201,13 +208,13 @@ async fn foreseen(
     stays: bool,
     given: &BTreeMap<String, String>,
 ) -> anyhow::Result<Option<String>> {
-    let Namespace { settings, .. } = client.get(&path(name)).await?;
+    let Namespace { settings, .. } = client.call(operations::get_namespace(name)).await?;
     // A node of an earlier build does not know the setting, and says so.
     if stay::wanted(&settings).is_none_or(|now| now == stays) {
         return Ok(None);
     }
     Ok(match stays {
-        true => stay::tightening(name, &client.get::<Areas>(AREAS).await?),
+        true => stay::tightening(name, &client.call(operations::get_areas()).await?),
         false => Some(stay::loosening(name, given.get("ack").or(settings.get("ack")))),
     })
 }
@@ -225,10 +232,6 @@ fn dropped(name: &str, Counted { sessions, bytes }: Counted) -> String {
         }
     };
     format!("Namespace {name} will be deleted with its settings and password. {ended}\n")
-}
-
-fn path(name: &str) -> String {
-    format!("/v1/namespaces/{}", encoded(name))
 }
 
 fn lines(namespaces: &[Namespace]) -> String {
@@ -294,11 +297,5 @@ mod tests {
             "{text}"
         );
         assert!(dropped("shop", Counted { sessions: 0, bytes: 0 }).ends_with("It has no sessions.\n"));
-    }
-
-    #[test]
-    fn an_odd_name_stays_one_path_segment() {
-        assert_eq!(path("shop-1"), "/v1/namespaces/shop-1");
-        assert_eq!(path("../x?y"), "/v1/namespaces/%2E%2E%2Fx%3Fy");
     }
 }

@@ -11,14 +11,11 @@ use std::{
     collections::BTreeMap,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
-    sync::{Arc, OnceLock},
+    sync::OnceLock,
 };
-use tokio_rustls::{
-    TlsConnector,
-    rustls::{
-        ClientConfig, RootCertStore,
-        pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
-    },
+use tokio_rustls::rustls::{
+    ClientConfig, RootCertStore,
+    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
 };
 
 /// Where help lists these flags, apart from those of each command.
@@ -70,8 +67,8 @@ pub struct Access {
     authority: Option<PathBuf>,
     /// A certificate and its key.
     identity: Option<(PathBuf, PathBuf)>,
-    /// What opens TLS connections, once one was opened: to read the machine's authorities takes longer than a request.
-    connector: OnceLock<TlsConnector>,
+    /// Cached on first use: to read the machine's authorities takes longer than a request.
+    tls: OnceLock<ClientConfig>,
 }
 
 impl WhoArgs {
@@ -117,7 +114,7 @@ impl WhoArgs {
         };
         let nodes = self.world.is_some().then_some(profile.nodes);
         let is_secure = nodes.is_some() || authority.is_some();
-        Ok(Access { nodes, authorization, is_secure, authority, identity, connector: OnceLock::new() })
+        Ok(Access { nodes, authorization, is_secure, authority, identity, tls: OnceLock::new() })
     }
 }
 
@@ -140,13 +137,13 @@ impl Access {
         }
     }
 
-    /// Opens TLS connections.
+    /// The TLS configuration.
     ///
     /// # Errors
     /// The authority's certificate cannot be read.
-    pub fn connector(&self) -> anyhow::Result<&TlsConnector> {
-        if let Some(connector) = self.connector.get() {
-            return Ok(connector);
+    pub fn tls(&self) -> anyhow::Result<&ClientConfig> {
+        if let Some(tls) = self.tls.get() {
+            return Ok(tls);
         }
         let mut roots = RootCertStore::empty();
         match &self.authority {
@@ -171,7 +168,7 @@ impl Access {
                 config.with_client_auth_cert(chain, key)?
             }
         };
-        Ok(self.connector.get_or_init(|| Arc::new(config).into()))
+        Ok(self.tls.get_or_init(|| config))
     }
 }
 

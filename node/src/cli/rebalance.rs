@@ -3,7 +3,10 @@
 
 use super::{client::Client, cluster::group_label, output::table, watch::Shown};
 use clap::Args;
-use sojourn_admin::api::{Advice, Coming, Done, Kept, Lead, Move, Rebalance, SetRebalancing, SlotMove};
+use sojourn_admin::{
+    api::{Advice, Coming, Kept, Lead, Move, Rebalance, SetRebalancing, SlotMove},
+    operations,
+};
 use sojourn_gateway::notation::{parse_size, show_size};
 
 /// The arguments of `rebalance`.
@@ -34,9 +37,9 @@ pub async fn run(client: &Client, args: RebalanceArgs) -> anyhow::Result<()> {
     let RebalanceArgs { pause, resume, limit, shown } = args;
     if pause || resume || limit.is_some() {
         let set = SetRebalancing { paused: (pause || resume).then_some(pause), bytes_per_s_max: limit };
-        let Done { .. } = client.post("/v1/rebalance", &set).await?;
+        client.call(operations::set_rebalancing(&set)).await?;
     }
-    shown.run(client, async |client: &Client| client.get("/v1/rebalance").await, page).await
+    shown.run(client, async |client: &Client| client.call(operations::get_rebalance()).await, page).await
 }
 
 /// Shows the recommended number of nodes.

@@ -13,7 +13,10 @@ use super::{
     watch::Shown,
 };
 use clap::{Args, Subcommand};
-use sojourn_admin::api::{Degrees, Route, RouteOf};
+use sojourn_admin::{
+    api::{Degrees, Route, RouteOf},
+    operations,
+};
 
 /// Inspect and manage regions: failover, failback, draining and data residency areas.
 #[derive(Debug, Args)]
@@ -83,7 +86,9 @@ pub async fn run(args: RegionArgs) -> anyhow::Result<()> {
     let client = Client::new(&args.node);
     match args.act {
         Act::Status(shown) => {
-            shown.run(&client, async |client: &Client| client.get("/v1/regions").await, status::regions).await
+            shown
+                .run(&client, async |client: &Client| client.call(operations::get_regions()).await, status::regions)
+                .await
         }
         Act::Areas(args) => areas::run(&client, args).await,
         Act::Failover(args) => failover::fail_over(&client, args).await,
@@ -94,7 +99,9 @@ pub async fn run(args: RegionArgs) -> anyhow::Result<()> {
         Act::Conflicts(args) => conflicts::run(&client, args).await,
         Act::Route { address, shown } => {
             let body = RouteOf { address };
-            shown.run(&client, async |client: &Client| client.post("/v1/regions/route", &body).await, explained).await
+            shown
+                .run(&client, async |client: &Client| client.call(operations::explain_route(&body)).await, explained)
+                .await
         }
     }
 }

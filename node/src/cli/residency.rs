@@ -6,7 +6,10 @@ use super::{
     output,
 };
 use clap::Args;
-use sojourn_admin::api::{RegionStatus, Regions, Stage};
+use sojourn_admin::{
+    api::{RegionStatus, Regions, Stage},
+    operations,
+};
 use std::time::{Duration, Instant};
 
 /// Whether to wait. Scripts wait, too: what they do next may rely on where sessions are.
@@ -36,7 +39,7 @@ impl WaitArgs {
         }
         let began = Instant::now();
         let look = async |client: &Client| {
-            let status = client.get("/v1/regions").await?;
+            let status = client.call(operations::get_regions()).await?;
             Ok(progress(&status, is_made(&status), began.elapsed() > USUAL, done))
         };
         FollowArgs::WAITING.run(client, look).await

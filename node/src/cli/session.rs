@@ -12,9 +12,12 @@ use super::{
 };
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
-use sojourn_admin::api::{
-    Counted, Destroyed, Find, Found, List, MoveSession, MovedSession, Page, RevokeOthers, RevokeUser, RevokedUser,
-    Session, SetTtl, Which,
+use sojourn_admin::{
+    api::{
+        Counted, Destroyed, Find, Found, List, MoveSession, MovedSession, Page, RevokeOthers, RevokeUser, RevokedUser,
+        Session, SetTtl, Which,
+    },
+    operations,
 };
 use sojourn_gateway::notation::{about, about_bytes};
 
@@ -203,7 +206,7 @@ pub async fn run(args: SessionArgs) -> anyhow::Result<()> {
     match act {
         Act::Get { id, values, output } => {
             let body = Find { namespace: namespace.clone(), id, values };
-            output.print(&living(client.post("/v1/sessions/get", &body).await?, &namespace)?, details)
+            output.print(&living(client.call(operations::get_session(&body)).await?, &namespace)?, details)
         }
         Act::Trace { id, output } => trace::run(client, namespace, id, output).await,
         Act::List { which, limit, show_ids, output, watch } => {
@@ -220,7 +223,7 @@ pub async fn run(args: SessionArgs) -> anyhow::Result<()> {
             let which = which.within(&namespace);
             warn_of_other_areas(client, &namespace).await;
             let answer = async || {
-                let counted: Counted = client.post("/v1/sessions/count", &which).await?;
+                let counted = client.call(operations::count_sessions(&which)).await?;
                 output.text(&counted, |counted| count_line(*counted))
             };
             watch.run(answer).await
@@ -229,26 +232,26 @@ pub async fn run(args: SessionArgs) -> anyhow::Result<()> {
         Act::Prune(args) => prune::run(client, namespace, args).await,
         Act::Destroy { id } => {
             let body = Find { namespace: namespace.clone(), id, values: false };
-            let Destroyed { destroyed } = client.post("/v1/sessions/destroy", &body).await?;
+            let Destroyed { destroyed } = client.call(operations::destroy_session(&body)).await?;
             ensure!(destroyed > 0, no_session(&namespace));
             output::print("Session deleted.\n")
         }
         Act::Revoke { user, except, output, .. } if !except.is_empty() => {
             let body = RevokeOthers { namespace, user, except };
-            let destroyed: Destroyed = client.post("/v1/sessions/revoke-others", &body).await?;
+            let destroyed = client.call(operations::revoke_other_sessions(&body)).await?;
             output
                 .print(&destroyed, |destroyed| format!("Deleted {}.\n", counted(destroyed.destroyed, "other session")))
         }
         Act::Revoke { user, except: _, wait, output } => {
             let body = RevokeUser { namespace: namespace.clone(), user, wait_ms: wait };
-            let revoked: RevokedUser = client.post("/v1/sessions/revoke", &body).await?;
+            let revoked = client.call(operations::revoke_user(&body)).await?;
             let is_in_vain = revoked.destroyed == 0 && revoked.pending.is_empty();
             let doubt = if is_in_vain { knows_no_users(client, &namespace).await } else { None };
             output.print(&revoked, |revoked| doubt.unwrap_or_else(|| revocation(revoked)))
         }
         Act::Move { id, to, leave_area } => {
             let body = MoveSession { namespace, id, to: to.clone(), leave_area };
-            let MovedSession { moved } = client.post("/v1/sessions/move", &body).await?;
+            let MovedSession { moved } = client.call(operations::move_session(&body)).await?;
             output::print(&match moved {
                 true => format!("The session's home region is now {to}.\n"),
                 false => format!("The session's home region was already {to}.\n"),
@@ -257,8 +260,8 @@ pub async fn run(args: SessionArgs) -> anyhow::Result<()> {
         Act::Ttl { id, set, output } => {
             let name = namespace.clone();
             let found = match set {
-                None => client.post("/v1/sessions/get", &Find { namespace: name, id, values: false }).await,
-                Some(ttl_ms) => client.post("/v1/sessions/ttl", &SetTtl { namespace: name, id, ttl_ms }).await,
+                None => client.call(operations::get_session(&Find { namespace: name, id, values: false })).await,
+                Some(ttl_ms) => client.call(operations::set_session_ttl(&SetTtl { namespace: name, id, ttl_ms })).await,
             };
             output.print(&living(found?, &namespace)?, |session| format!("{}\n", ends(session)))
         }
@@ -284,7 +287,7 @@ pub(super) async fn warn_of_other_areas(client: &Client, namespace: &str) {
         limit: Some(1),
         ..List::default()
     };
-    let Ok(Page { area: Some(area), .. }) = client.post("/v1/sessions/list", &list).await else { return };
+    let Ok(Page { area: Some(area), .. }) = client.call(operations::list_sessions(&list)).await else { return };
     let others =
         Vec::from_iter(area.others.iter().map(|(area, regions)| format!("region {} for {area}", regions.join(" or "))));
     output::say(&format!(
@@ -297,7 +300,8 @@ pub(super) async fn warn_of_other_areas(client: &Client, namespace: &str) {
 /// Says so if a namespace has sessions, and the first page of them names no user.
 async fn knows_no_users(client: &Client, namespace: &str) -> Option<String> {
     let which = Which { namespace: namespace.to_owned(), ..Which::default() };
-    let Page { sessions, .. } = client.post("/v1/sessions/list", &List { which, ..List::default() }).await.ok()?;
+    let Page { sessions, .. } =
+        client.call(operations::list_sessions(&List { which, ..List::default() })).await.ok()?;
     (!sessions.is_empty() && sessions.iter().all(|session| session.user.is_none())).then(|| {
         format!(
             "No session of this user was found, so none was deleted. Namespace {namespace} has sessions, but does not \
@@ -323,7 +327,7 @@ async fn collect(client: &Client, mut list: List, limit: u64) -> anyhow::Result<
     let mut sessions: Vec<Session> = Vec::new();
     loop {
         list.limit = Some(limit - sessions.len() as u64);
-        let page: Page = client.post("/v1/sessions/list", &list).await?;
+        let page = client.call(operations::list_sessions(&list)).await?;
         sessions.extend(page.sessions);
         if page.next.is_none() || sessions.len() as u64 >= limit {
             return Ok(Page { sessions, ..page });

@@ -7,8 +7,9 @@ use super::{
     output::{self, counted, table},
 };
 use clap::Args;
-use sojourn_admin::api::{
-    Done, MoveSlots, Rebalance, ShardSlots, SlotMove, SlotsPlan, SlotsWanted, SpreadSlots, StopSlots,
+use sojourn_admin::{
+    api::{MoveSlots, Rebalance, ShardSlots, SlotMove, SlotsPlan, SlotsWanted, SpreadSlots, StopSlots},
+    operations,
 };
 
 /// The arguments of `move-slots`.
@@ -48,7 +49,7 @@ fn range(text: &str) -> Result<(u16, u16), String> {
 pub async fn run(client: &Client, args: MoveSlotsArgs) -> anyhow::Result<()> {
     let MoveSlotsArgs { from, to, slots, stop, plan, consent, follow } = args;
     if let Some(number) = stop {
-        let Done { .. } = client.post("/v1/slots/stop", &StopSlots { number }).await?;
+        client.call(operations::stop_slot_move(&StopSlots { number })).await?;
         return output::print(&format!(
             "Move {number} was cancelled; slots that have already moved stay on the target shard\n"
         ));
@@ -57,12 +58,12 @@ pub async fn run(client: &Client, args: MoveSlotsArgs) -> anyhow::Result<()> {
     let (from, to) = (from.unwrap_or_default(), to.unwrap_or_default());
     let (first, last) = slots.unwrap_or_default();
     let wanted = MoveSlots { from, to, first, last };
-    let shards: SlotsPlan = client.post("/v1/slots/plan", &wanted).await?;
+    let shards = client.call(operations::plan_slot_move(&wanted)).await?;
     if plan.dry_run {
         return plan.print(&shards, page);
     }
     consent.ask(&foreseen(&shards))?;
-    let SlotsWanted { number } = client.post("/v1/slots/move", &wanted).await?;
+    let SlotsWanted { number } = client.call(operations::move_slots(&wanted)).await?;
     output::print(&format!(
         "Started move {number}: slots {first} to {last} from shard {from} to shard {to}. `sojourn cluster status \
          --watch` shows the progress, and `sojourn cluster rebalance --pause` pauses it.\n"
@@ -73,7 +74,7 @@ pub async fn run(client: &Client, args: MoveSlotsArgs) -> anyhow::Result<()> {
 /// Waits until these moves are over.
 async fn follow_moves(client: &Client, follow: FollowArgs, which: impl Fn(&SlotMove) -> bool) -> anyhow::Result<()> {
     let look = async |client: &Client| {
-        let mut moves: Rebalance = client.get("/v1/rebalance").await?;
+        let mut moves = client.call(operations::get_rebalance()).await?;
         moves.slot_moves.retain(&which);
         Ok(progress(&moves))
     };
@@ -115,7 +116,7 @@ pub struct SpreadArgs {
 pub async fn spread(client: &Client, args: SpreadArgs) -> anyhow::Result<()> {
     let SpreadArgs { over, plan, consent, follow } = args;
     let wanted = SpreadSlots { over };
-    let shards: SlotsPlan = client.post("/v1/slots/spread/plan", &wanted).await?;
+    let shards = client.call(operations::plan_slot_spread(&wanted)).await?;
     if plan.dry_run {
         return plan.print(&shards, page);
     }
@@ -123,7 +124,7 @@ pub async fn spread(client: &Client, args: SpreadArgs) -> anyhow::Result<()> {
         return output::print("The slots are already spread this way.\n");
     }
     consent.ask(&foreseen(&shards))?;
-    let Done { .. } = client.post("/v1/slots/spread", &wanted).await?;
+    client.call(operations::spread_slots(&wanted)).await?;
     output::print(
         "Started moving slots. `sojourn cluster status --watch` shows the progress, and `sojourn cluster rebalance \
          --pause` pauses it.\n",

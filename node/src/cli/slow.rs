@@ -10,7 +10,10 @@ use anyhow::ensure;
 use clap::Args;
 use futures::future::join_all;
 use serde::Serialize;
-use sojourn_admin::api::{SlowOperation, SlowOperations, Wait};
+use sojourn_admin::{
+    api::{SlowOperation, SlowOperations, Wait},
+    operations,
+};
 use sojourn_gateway::{audit::rfc3339, notation::escape};
 
 const EXAMPLES: &str = "\
@@ -55,7 +58,7 @@ pub async fn run(args: SlowArgs) -> anyhow::Result<()> {
     let answer = async || {
         let (clients, down) = nodes(client.clone(), true).await?;
         let mut missing: Vec<String> = down.iter().map(|node| format!("{node} is unreachable")).collect();
-        let asked = clients.iter().map(async |client| client.get::<SlowOperations>("/v1/slow").await);
+        let asked = clients.iter().map(async |client| client.call(operations::list_slow_operations()).await);
         let (mut lines, mut is_answered) = (Vec::new(), false);
         for answer in join_all(asked).await {
             match answer {

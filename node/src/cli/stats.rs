@@ -3,7 +3,10 @@
 use super::{client::Client, output::table, watch::Shown};
 use anyhow::ensure;
 use serde::Serialize;
-use sojourn_admin::api::stats::{NamespaceStats, Stats};
+use sojourn_admin::{
+    api::stats::{NamespaceStats, Stats},
+    operations,
+};
 use sojourn_gateway::notation::about_bytes;
 
 /// The sessions of a namespace.
@@ -30,7 +33,7 @@ struct Shares {
 /// Nobody tells how many sessions a shard has, so the sums would be wrong.
 pub async fn run(client: &Client, shown: Shown) -> anyhow::Result<()> {
     let ask = async |client: &Client| {
-        let stats: Stats = client.get("/v1/stats").await?;
+        let stats = client.call(operations::get_stats()).await?;
         let (told, all) = (stats.turnover.shards, stats.turnover.shards_of);
         ensure!(
             stats.sessions.is_some(),

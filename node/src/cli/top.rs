@@ -4,7 +4,7 @@
 
 use super::{
     client::{Client, NodeArgs},
-    doctor::{gather::gather, problems, rates::Rates},
+    doctor::{gather::gather, problems},
     output::{counted, joined, not_looked_at, or_dash, phase_label, table, terminal_size},
     watch::WatchArgs,
 };
@@ -13,6 +13,7 @@ use clap::Args;
 use sojourn_admin::{
     Seen, SeenNode,
     api::{Group, Member},
+    status::rates::{OperationActivity, between, scraped},
 };
 use sojourn_gateway::notation::{about, about_bytes};
 use std::{
@@ -36,7 +37,7 @@ pub struct TopArgs {
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// What each node did since the page before, by its name.
-type AllRates = BTreeMap<String, Rates>;
+type AllRates = BTreeMap<String, OperationActivity>;
 
 /// Runs the command.
 ///
@@ -58,9 +59,15 @@ pub async fn run(args: TopArgs) -> anyhow::Result<()> {
 fn rates(before: &[SeenNode], seen: &Seen, passed: Duration) -> AllRates {
     let known = seen.nodes.iter().filter_map(|node| {
         let earlier = before.iter().find(|earlier| earlier.node == node.node)?;
-        Some((node.node.clone(), Rates::between(&earlier.figures, &node.figures, passed)))
+        Some((node.node.clone(), between(Some(&scraped(&earlier.figures)), &scraped(&node.figures), passed)))
     });
     known.collect()
+}
+
+fn combined<'a>(nodes: impl Iterator<Item = &'a OperationActivity>) -> OperationActivity {
+    let mut all = OperationActivity::default();
+    nodes.for_each(|node| all.add(node));
+    all
 }
 
 fn page(seen: &Seen, found: &Judgement, rates: &AllRates) -> String {
@@ -79,12 +86,12 @@ fn headline(seen: &Seen, rates: &AllRates) -> String {
     }
     let members = seen.regions.iter().flat_map(|region| &region.status.members);
     let ready = members.clone().filter(|member| member.state == "ready").count();
-    let all = rates.values().fold(Rates::default(), Rates::and);
+    let all = combined(rates.values());
     format!(
         "{}, {ready} of {} ready, {:.0} operations per second\n",
         counted(seen.regions.len() as u64, "region"),
         counted(members.count() as u64, "node"),
-        all.operations
+        all.per_s
     )
 }
 
@@ -94,17 +101,18 @@ fn regions(seen: &Seen, rates: &AllRates) -> String {
         let name = region.name();
         let nodes = || seen.nodes.iter().filter(move |node| node.region.as_deref() == Some(name));
         let sum = |figure| total(nodes().filter_map(|node| node.figures.sum(figure)));
-        let rate = nodes().filter_map(|node| rates.get(&node.node)).fold(Rates::default(), Rates::and);
-        let lags = nodes().flat_map(|node| node.figures.named("sojourn_stream_lag_seconds")).map(|lag| lag.value);
+        let rate = combined(nodes().filter_map(|node| rates.get(&node.node)));
+        let lags =
+            nodes().flat_map(|node| node.figures.named("sojourn_stream_lag_seconds")).map(|lag| lag.value * 1_000.0);
         let phase = region.world.iter().flat_map(|world| &world.regions).find(|known| known.region == name);
         vec![
             name.to_owned(),
             or_dash(phase.map(|known| phase_label(known.state()))),
             format!("{:.0}", sum("sojourn_sessions")),
             about_bytes(sum("sojourn_session_bytes") as u64),
-            format!("{:.0}", rate.operations),
-            latency(rate.quantile(0.5)),
-            latency(rate.quantile(0.99)),
+            format!("{:.0}", rate.per_s),
+            latency(rate.within_ms(0.5)),
+            latency(rate.within_ms(0.99)),
             latency(lags.reduce(f64::max)),
         ]
     });
@@ -125,8 +133,8 @@ fn nodes(seen: &Seen, rates: &AllRates) -> String {
             or_dash(busy_percent.map(|busy| format!("{busy:.0} %"))),
             or_dash(figure("sojourn_process_resident_memory_bytes").map(|bytes| about_bytes(bytes as u64))),
             or_dash(figure("sojourn_resp_connections").map(|clients| format!("{clients:.0}"))),
-            or_dash(rate.map(|rate| format!("{:.0}", rate.operations))),
-            latency(rate.and_then(|rate| rate.quantile(0.99))),
+            or_dash(rate.map(|rate| format!("{:.0}", rate.per_s))),
+            latency(rate.and_then(|rate| rate.within_ms(0.99))),
             joined(leads, " "),
         ]
     });
@@ -158,8 +166,8 @@ fn total(values: impl Iterator<Item = f64>) -> f64 {
     values.reduce(|sum, value| sum + value).unwrap_or_default()
 }
 
-fn latency(seconds: Option<f64>) -> String {
-    or_dash(seconds.map(|seconds| match seconds * 1_000.0 {
+fn latency(ms: Option<f64>) -> String {
+    or_dash(ms.map(|ms| match ms {
         ms if ms < 10.0 => format!("{ms:.1} ms"),
         ms if ms < 1_000.0 => format!("{ms:.0} ms"),
         ms => format!("{:.1} s", ms / 1_000.0),

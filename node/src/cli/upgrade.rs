@@ -9,7 +9,10 @@ use super::{
 use crate::health::migration_at_risk;
 use clap::{Args, Subcommand};
 use serde::{Deserialize, Serialize};
-use sojourn_admin::api::{Done, FinalizeUpgrade, Member, Upgrade};
+use sojourn_admin::{
+    api::{FinalizeUpgrade, Member, Upgrade},
+    operations,
+};
 
 /// Looks at an upgrade, or ends it.
 #[derive(Debug, Args)]
@@ -33,14 +36,14 @@ pub async fn run(client: &Client, args: UpgradeArgs) -> anyhow::Result<()> {
     match args.act {
         Act::Status(shown) => {
             warn_of_migrations(client).await;
-            shown.run(client, async |client: &Client| client.get("/v1/upgrade").await, page).await
+            shown.run(client, async |client: &Client| client.call(operations::get_upgrade()).await, page).await
         }
         Act::Finalize(consent) => {
             consent.ask(
                 "All regions will switch to the newest data format. After that, no node can be rolled back to an \
                  earlier version.\n",
             )?;
-            let Done { .. } = client.post("/v1/upgrade/finalize", &FinalizeUpgrade {}).await?;
+            client.call(operations::finalize_upgrade(&FinalizeUpgrade {})).await?;
             output::print(
                 "Upgrade finalized: all regions write the newest data format. Earlier versions can no longer join the \
                  cluster.\n",
@@ -51,11 +54,11 @@ pub async fn run(client: &Client, args: UpgradeArgs) -> anyhow::Result<()> {
 
 /// Warns of store migrations that an upgrade would disturb. Nodes that do not say are no reason to fail the command.
 pub async fn warn_of_migrations(client: &Client) {
-    let Ok(upgrade) = client.get::<Upgrade>("/v1/upgrade").await else { return };
+    let Ok(upgrade) = client.call(operations::get_upgrade()).await else { return };
     if !upgrade.endangers_migrations() {
         return;
     }
-    let Ok(Namespaces { migrations }) = client.get("/v1/migrations").await else { return };
+    let Ok(Namespaces { migrations }) = client.call(operations::list_migrations().decoded_as()).await else { return };
     for Migrating { namespace } in migrations {
         output::say(&format!("Warning: {} Finish or abort it before you upgrade.\n", migration_at_risk(&namespace)));
     }

@@ -1,7 +1,7 @@
 //! `sojourn user`: who may use a world, and for what.
 
 use super::{
-    client::{Client, NodeArgs, encoded},
+    client::{Client, NodeArgs},
     flags::duration,
     machine::{now_ms, random},
     output::{self, joined, or_dash, table},
@@ -10,7 +10,10 @@ use super::{
 };
 use anyhow::ensure;
 use clap::{Args, Subcommand, ValueEnum};
-use sojourn_admin::api::{Done, NewToken, SetUser, User, UserList};
+use sojourn_admin::{
+    api::{NewToken, SetUser, User},
+    operations,
+};
 use sojourn_cluster::api::user_secrets;
 
 const EXAMPLES: &str = "\
@@ -142,19 +145,19 @@ pub async fn run(args: UserArgs) -> anyhow::Result<()> {
     match args.act {
         Act::Create { name, rights } => {
             let wish = SetUser { name: Some(name), ..rights.wish()? };
-            let user: User = client.post("/v1/users", &wish).await?;
+            let user = client.call(operations::create_user(&wish)).await?;
             let next = if user.passwords == 0 { next_steps(&user.user) } else { String::new() };
             output::print(&format!("{}{next}", table_of(&[user])))
         }
         Act::Set { name, rights, only_new_password } => {
             let wish = SetUser { drop_old_passwords: only_new_password, ..rights.wish()? };
             ensure!(wish != SetUser::default(), "nothing to change: `sojourn user set --help` lists the options");
-            let user: User = client.patch(&path(&name), &wish).await?;
+            let user = client.call(operations::change_user(&name, &wish)).await?;
             output::print(&table_of(&[user]))
         }
         Act::Token { user, name, drop: true, .. } => {
             let wish = SetUser { drop_token: Some(name.clone()), ..SetUser::default() };
-            let _: User = client.patch(&path(&user), &wish).await?;
+            client.call(operations::change_user(&user, &wish)).await?;
             output::print(&format!("Revoked token {name} of user {user}.\n"))
         }
         Act::Token { user, name, lifetime_ms, drop: false } => {
@@ -162,22 +165,18 @@ pub async fn run(args: UserArgs) -> anyhow::Result<()> {
             let ends_at = now_ms().saturating_add(lifetime_ms);
             let hash = user_secrets::hash_token(token.as_bytes());
             let wish = SetUser { token: Some(NewToken { name, hash, ends_at }), ..SetUser::default() };
-            let _: User = client.patch(&path(&user), &wish).await?;
+            client.call(operations::change_user(&user, &wish)).await?;
             output::print(&format!("{token}\n"))
         }
         Act::List(shown) => {
-            let ask = async |client: &Client| Ok(client.get::<UserList>("/v1/users").await?.users);
+            let ask = async |client: &Client| Ok(client.call(operations::list_users()).await?.users);
             shown.run(&client, ask, |users: &Vec<User>| table_of(users)).await
         }
         Act::Drop { name } => {
-            let Done { .. } = client.delete(&path(&name)).await?;
+            client.call(operations::remove_user(&name)).await?;
             output::print(&format!("Deleted user {name}.\n"))
         }
     }
-}
-
-fn path(name: &str) -> String {
-    format!("/v1/users/{}", encoded(name))
 }
 
 fn next_steps(name: &str) -> String {

@@ -18,21 +18,8 @@ use std::{
 /// The directory of the package `sojourn-node`.
 const HERE: &str = env!("CARGO_MANIFEST_DIR");
 
-/// Where the routes of the HTTP endpoint are, after what their paths begin with.
-const ROUTES: [(&str, &str); 3] = [
-    ("", include_str!("../../admin/src/probes.rs")),
-    ("", include_str!("../../admin/src/metrics.rs")),
-    ("/v1", include_str!("../../admin/src/admin/mod.rs")),
-];
-
-/// The same for routes whose answers have names that depend on the moment. Only the outermost ones are recorded.
-const MONITORING_ROUTES: [&str; 5] = [
-    include_str!("../../admin/src/admin/audit.rs"),
-    include_str!("../../admin/src/admin/live.rs"),
-    include_str!("../../admin/src/admin/login.rs"),
-    include_str!("../../admin/src/admin/slow.rs"),
-    include_str!("../../admin/src/admin/stats.rs"),
-];
+/// Prefixes of the routes whose answers have names that depend on the moment. Only the outermost ones are recorded.
+const MONITORING_ROUTES: [&str; 6] = ["/v1/audit", "/v1/live", "/v1/login", "/v1/logout", "/v1/slow", "/v1/stats"];
 
 /// The namespace that stands for `{name}` in a path.
 const NAMESPACE: &str = "moving";
@@ -255,15 +242,15 @@ fn answers(world: &Cluster, lines: &mut Lines) {
 
 /// All routes of the HTTP endpoint.
 fn routes(world: &Cluster, lines: &mut Lines) {
-    for (before, source) in ROUTES {
-        declared(source)
-            .into_iter()
-            .for_each(|(method, path)| requests(world, method, &format!("{before}{path}"), lines));
-    }
     let outermost = |answer: Value| Vec::from_iter(answer.as_object().into_iter().flat_map(|all| all.keys().cloned()));
-    for (method, path) in MONITORING_ROUTES.into_iter().flat_map(declared) {
-        let route = format!("http {method} /v1{path}");
-        let (status, answer) = ask(world, method, &format!("/v1{path}"), "");
+    for operation in sojourn_admin::operations::ALL {
+        let (method, path) = (operation.method.as_str(), operation.path);
+        if !MONITORING_ROUTES.iter().any(|prefix| path.starts_with(prefix)) {
+            requests(world, method, path, lines);
+            continue;
+        }
+        let route = format!("http {method} {path}");
+        let (status, answer) = ask(world, method, path, "");
         if method == "GET" && status == 200 {
             lines.extend(outermost(answer).iter().map(|name| format!("{route} gives {name}")));
         }
@@ -275,19 +262,7 @@ fn routes(world: &Cluster, lines: &mut Lines) {
     lines.extend(
         outermost(world.live(2)).iter().filter(is_always_there).map(|name| format!("websocket /v1/live gives {name}")),
     );
-    lines.extend((ask(world, "GET", "/dashboard", "").0 == 200).then(|| "http GET /dashboard".to_owned()));
-}
-
-/// The methods and paths of the routes in a source file.
-fn declared(source: &str) -> Vec<(&'static str, &str)> {
-    let mut routes = Vec::new();
-    for route in source.split(".route(\"").skip(1) {
-        let (path, handlers) = route.split_once('"').expect("a path");
-        let handlers = handlers.lines().next().unwrap_or_default();
-        let is_handled = |method: &&str| handlers.contains(&format!("{}(", method.to_lowercase()));
-        routes.extend(["GET", "POST", "PATCH", "DELETE"].into_iter().filter(is_handled).map(|method| (method, path)));
-    }
-    routes
+    assert_eq!(ask(world, "GET", "/dashboard", "").0, 200);
 }
 
 /// What a route takes, or what it answers if it only shows something.

@@ -21,7 +21,7 @@ fn the_spec_has_exactly_the_routes_that_nodes_serve() {
         served.insert(words[..2].join(" "));
     }
     let (missing, extra) = (&served - &documented, &documented - &served);
-    assert!(missing.is_empty(), "add these routes to docs/openapi.json: {missing:#?}");
+    assert!(missing.is_empty(), "the generated docs/openapi.json lacks these routes: {missing:#?}");
     assert!(extra.is_empty(), "docs/openapi.json has routes that interface.txt lacks: {extra:#?}");
 }
 
@@ -38,7 +38,7 @@ fn the_spec_has_every_recorded_field() {
             missing.push(words.join(" "));
         }
     }
-    assert!(missing.is_empty(), "add these fields to docs/openapi.json: {missing:#?}");
+    assert!(missing.is_empty(), "the generated docs/openapi.json lacks these fields: {missing:#?}");
 }
 
 fn spec() -> Value {

@@ -3,25 +3,28 @@
 use super::{Answer, HttpError, Node};
 use crate::api::{
     Problem,
-    audit::{AuditPage, VerifiedAudit},
+    audit::{AuditPage, AuditQuery, VerifiedAudit},
+};
+use crate::operation::{
+    Operation,
+    action::{Action, Kind},
 };
 use axum::{
-    Extension, Json, Router,
+    Extension, Json,
     body::{Body, Bytes, to_bytes},
     extract::{
-        Query, RawPathParams, Request,
+        Query, RawPathParams, Request, State,
         rejection::{QueryRejection, RawPathParamsRejection},
     },
     http::StatusCode,
     middleware::Next,
     response::{IntoResponse, Response},
-    routing::get,
 };
 use futures::{StreamExt, stream};
 use serde_json::value::RawValue;
 use sojourn_gateway::{
     access::Caller,
-    audit::{Action, Audit, AuditError, Entry, Fields, Kind, Outcome, Page, Wanted, Who, target},
+    audit::{Audit, AuditError, Entry, Fields, Outcome, Page, Wanted, Who, target},
     notation::unescape,
 };
 
@@ -31,32 +34,28 @@ const HEAD_BYTES_MAX: usize = 2 << 20;
 /// The longest answer that says why something was refused, in bytes.
 const PROBLEM_BYTES_MAX: usize = 1 << 20;
 
-/// Its routes.
-pub(super) fn routes() -> Router<Node> {
-    Router::new().route("/audit", get(show)).route("/audit/verify", get(verify))
-}
-
-async fn show(node: Node, query: Result<Query<Wanted>, QueryRejection>) -> Answer<AuditPage> {
-    let Query(wanted) = query.map_err(|error| HttpError::new(error.status(), &error.body_text(), ""))?;
-    let Page { lines, last, more } = node.audit.page(wanted).await?;
+pub async fn show(node: Node, query: Result<Query<AuditQuery>, QueryRejection>) -> Answer<AuditPage> {
+    let Query(AuditQuery { after, limit, who, action, since }) =
+        query.map_err(|error| HttpError::new(error.status(), &error.body_text(), ""))?;
+    let Page { lines, last, more } = node.audit.page(Wanted { after, limit, who, action, since }).await?;
     // They were read as JSON before.
     let lines = lines.into_iter().filter_map(|line| RawValue::from_string(line).ok()).collect();
     Ok(Json(AuditPage { node: node.audit.node().to_owned(), lines, last, more }))
 }
 
-async fn verify(node: Node) -> Answer<VerifiedAudit> {
+pub async fn verify(node: Node) -> Answer<VerifiedAudit> {
     Ok(Json(VerifiedAudit { node: node.audit.node().to_owned(), report: node.audit.verify().await? }))
 }
 
 /// Records what a request does. Without a line in the log, nothing is changed and no contents are shown.
 pub(super) async fn record(
-    node: Node,
+    State((node, operation)): State<(Node, &'static Operation)>,
     Extension(caller): Extension<Caller>,
     path: Result<RawPathParams, RawPathParamsRejection>,
     request: Request,
     next: Next,
 ) -> Result<Response, HttpError> {
-    let Some(action) = Action::of(request.method().as_str(), request.uri().path()) else {
+    let Some(action) = operation.action_for(request.method()) else {
         return Ok(next.run(request).await);
     };
     let name = caller.name.as_deref().unwrap_or(Who::LOCAL).to_owned();
@@ -64,7 +63,7 @@ pub(super) async fn record(
     let (request, head) = peek(request).await;
     let fields = Fields::of(&head);
     let are_nameless = fields.are_nameless;
-    if let Kind::Shows(only_with) = action.kind
+    if let Kind::Read(only_with) = action.kind
         && !are_nameless
         && !only_with.is_empty()
         && !only_with.iter().any(|field| fields.is_set(field))
@@ -96,7 +95,7 @@ async fn carry_out(
         if action.is_paged { audit.record_first(entry).await } else { audit.record(entry.clone()).await.map(Some) }
     };
     match action.kind {
-        Kind::Changes => {
+        Kind::Write => {
             let begun = write(&entry).await?;
             let (response, ended) = ended(work.await, entry).await;
             match begun {
@@ -105,7 +104,7 @@ async fn carry_out(
             }
             Ok(response)
         }
-        Kind::Shows(_) => {
+        Kind::Read(_) => {
             let (response, ended) = ended(work.await, entry).await;
             if write(&ended).await?.is_none() {
                 audit.note(ended);

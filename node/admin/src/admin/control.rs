@@ -2,8 +2,8 @@
 
 use super::{Answer, Body, DONE, HttpError, Node, conflicts};
 use crate::api::{
-    Done, DrainRegion, DrainWhatIf, Draining, FailBack, FailBackCondition, FailOver, FailOverPlan, FailOverWhatIf,
-    ForgetRegion, LossPolicy, Regions, Route, RouteOf,
+    Done, DrainRegion, Draining, FailBack, FailBackCondition, FailOver, FailOverPlan, LossPolicy, RegionName, Regions,
+    Route, RouteOf,
 };
 use axum::{Json, extract::Query, http::StatusCode};
 use sojourn_cluster::{
@@ -94,7 +94,7 @@ fn check_heirs(plan: &FailOverPlan) -> Result<(), HttpError> {
     Err(HttpError::new(StatusCode::CONFLICT, &error, mend))
 }
 
-pub async fn plan_failover(node: Node, Body(FailOverWhatIf { region }): Body<FailOverWhatIf>) -> Answer<FailOverPlan> {
+pub async fn plan_failover(node: Node, Body(RegionName { region }): Body<RegionName>) -> Answer<FailOverPlan> {
     let (control, state) = world(&node)?;
     let lost = named(&state, &region)?.id;
     let (view, homes) = tokio::join!(control.view(), homes(&node));
@@ -150,14 +150,14 @@ pub async fn drain(node: Node, Body(DrainRegion { region, draining }): Body<Drai
     agree(&node, &region, |region| ControlCommand::Drain { region, draining }).await
 }
 
-pub async fn plan_drain(node: Node, Body(DrainWhatIf { region }): Body<DrainWhatIf>) -> Answer<Draining> {
+pub async fn plan_drain(node: Node, Body(RegionName { region }): Body<RegionName>) -> Answer<Draining> {
     let (_, state) = world(&node)?;
     let from = named(&state, &region)?.id;
     let homes = node.admin.homes().await?;
     Ok(Json(Draining::of(&state, from, node.backend.region().region, homes.get(&from).unwrap_or(&BTreeMap::new()))))
 }
 
-pub async fn forget(node: Node, Body(ForgetRegion { region }): Body<ForgetRegion>) -> Answer<Done> {
+pub async fn forget(node: Node, Body(RegionName { region }): Body<RegionName>) -> Answer<Done> {
     tracing::info!(target: "audit", region, "forgetting region");
     agree(&node, &region, |region| ControlCommand::Forget { region, at: node.backend.now_ms() }).await
 }

@@ -1,14 +1,13 @@
 //! `GET /v1/live`: what the dashboard shows, as a WebSocket. The first message is the whole picture, each further one a JSON merge
 //! patch (RFC 7396) of what has changed.
 
-use super::{HttpError, Node};
+use super::HttpError;
 use crate::dashboard::Watcher;
 use axum::{
-    Extension, Router,
+    Extension,
     extract::ws::{Message, WebSocket, WebSocketUpgrade, rejection::WebSocketUpgradeRejection},
     http::{HeaderMap, HeaderName, StatusCode, header},
     response::Response,
-    routing::get,
 };
 use std::{
     sync::{Arc, Weak},
@@ -31,12 +30,7 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Viewers have nothing to say.
 const MESSAGE_BYTES_MAX: usize = 1 << 10;
 
-/// Its routes.
-pub(super) fn routes() -> Router<Node> {
-    Router::new().route("/live", get(live))
-}
-
-async fn live(
+pub async fn live(
     Extension(watcher): Extension<Arc<Watcher>>,
     headers: HeaderMap,
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,

@@ -4,10 +4,9 @@
 use super::{Body, DONE, HttpError, Node};
 use crate::api::{Done, Login, Me};
 use axum::{
-    Extension, Json, Router,
+    Extension, Json,
     extract::ConnectInfo,
     http::{HeaderMap, HeaderName, header},
-    routing::post,
 };
 use parking_lot::Mutex;
 use sojourn_core::access::{Role, Users};
@@ -67,12 +66,7 @@ fn id_in(cookies: &str) -> Option<&str> {
     pairs.filter(|(name, _)| *name == COOKIE).map(|(_, value)| value).next()
 }
 
-/// The routes that need no login.
-pub fn routes() -> Router<Node> {
-    Router::new().route("/login", post(log_in)).route("/logout", post(log_out))
-}
-
-async fn log_in(
+pub async fn log_in(
     node: Node,
     ConnectInfo(Peer { address, .. }): ConnectInfo<Peer>,
     Body(Login { user, password }): Body<Login>,
@@ -90,7 +84,7 @@ async fn log_in(
     Ok(([(header::SET_COOKIE, cookie)], Json(me)))
 }
 
-async fn log_out(node: Node, headers: HeaderMap) -> ([(HeaderName, String); 1], Json<Done>) {
+pub async fn log_out(node: Node, headers: HeaderMap) -> ([(HeaderName, String); 1], Json<Done>) {
     let cookies = headers.get(header::COOKIE).and_then(|value| value.to_str().ok());
     if let Some(id) = cookies.and_then(id_in) {
         node.logins.0.lock().remove(id);

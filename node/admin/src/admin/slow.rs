@@ -3,23 +3,17 @@
 use super::Node;
 use crate::api::{SlowOperation, SlowOperations, Wait};
 use axum::{
-    Json, Router,
+    Json,
     extract::{ConnectInfo, Request},
     middleware::Next,
     response::Response,
-    routing::get,
 };
 use sojourn_consensus::{peers::RemoteRoster, trace};
 use sojourn_gateway::{connections::Peer, slow_operations::Operation};
 use sojourn_storage::env::millis;
 use std::time::Instant;
 
-/// Its routes.
-pub(super) fn routes() -> Router<Node> {
-    Router::new().route("/slow", get(list))
-}
-
-async fn list(node: Node) -> Json<SlowOperations> {
+pub async fn list(node: Node) -> Json<SlowOperations> {
     let named = |waits: Vec<trace::Wait>| waits.into_iter().map(|wait| waited(&node, wait)).collect();
     let latest = node.slow.latest().into_iter();
     let operations = latest.map(|(slow, waits)| SlowOperation { waits: named(waits), ..slow }).collect();
@@ -44,14 +38,14 @@ fn waited(node: &Node, trace::Wait { reason, node: at, took }: trace::Wait) -> W
 /// Follows requests about sessions. Others, such as those of the dashboard, often wait for nodes that are down.
 pub(super) async fn follow(node: Node, request: Request, next: Next) -> Response {
     let path = request.uri().path().to_owned();
-    if !path.starts_with("/sessions/") {
+    if !path.starts_with("/v1/sessions/") {
         return next.run(request).await;
     }
     let client = request.extensions().get().map(|ConnectInfo(peer): &ConnectInfo<Peer>| peer.address);
     let (began, method, followed) = (Instant::now(), request.method().clone(), node.slow.request(request.headers()));
     let answer = async {
         let response = next.run(request).await;
-        let name = || format!("{method} /v1{path}");
+        let name = || format!("{method} {path}");
         let about = || Operation { protocol: "http", name: name(), namespace: None, key: None, client };
         node.slow.end(began.elapsed(), about);
         response

@@ -7,33 +7,37 @@ use sojourn_core::{
 };
 use std::collections::BTreeMap;
 
-/// `GET /v1/regions/areas`.
+/// The data residency areas.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Areas {
-    /// The regions of each area.
+    /// Region names by area.
     pub areas: BTreeMap<String, Vec<String>>,
-    /// The regions that are in none. Where sessions stay, each is an area of its own.
+    /// Regions in no area. For pinned sessions, each counts as an area of its own.
     pub others: Vec<String>,
-    /// The namespaces whose sessions stay in their area.
+    /// Namespaces with data residency.
     pub staying: Vec<String>,
     /// How far the slowest region is with the latest change.
     pub stage: Stage,
 }
 
-/// `POST /v1/regions/areas`: names the area of every region, or of none.
+/// Assigns an area to every region, or to none.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SetAreas {
-    /// The regions of each area.
+    /// Region names by area.
     pub areas: BTreeMap<String, Vec<String>>,
-    /// Whether a region may take sessions that stay to another area.
+    /// Allow a region to take pinned sessions into another area.
     #[serde(default)]
     pub leave_area: bool,
 }
 
-/// How far a region is with the latest change of where sessions stay.
+/// Progress of the latest residency change; for the cluster, that of the slowest region. `sorting`: fetching and evicting sessions.
+/// `erasing`: files may still contain evicted sessions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum Stage {
     /// It copies what it may hold, and drops what it may not.
     Sorting,
@@ -44,21 +48,22 @@ pub enum Stage {
     Done,
 }
 
-/// What areas mean for a region.
+/// A region's data residency state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RegionResidency {
     /// Its area.
     pub area: Option<String>,
     /// How far it is with the latest change.
     pub stage: Stage,
-    /// Whether no other region may hold its sessions that stay.
+    /// Whether no other region may hold its pinned sessions.
     pub only_holder: bool,
-    /// Whether nobody serves these, as a region of another area writes the rest.
+    /// Whether its pinned sessions are unavailable because the acting primary is in another area.
     pub closed: bool,
-    /// Whether nobody writes any of its sessions until a region of its area is back.
+    /// Whether none of its sessions can be written until a region of its area returns.
     pub heirless: bool,
-    /// Whether the answering region may not hold its sessions that stay, and so does not count them.
+    /// Whether the answering region may not hold its pinned sessions, and so does not count them.
     pub uncounted: bool,
 }
 

@@ -14,68 +14,72 @@ use sojourn_core::{
 use sojourn_gateway::health::Alert;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// `GET /v1/status`.
+/// The nodes and Raft groups of one region.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Status {
-    /// The region's name.
+    /// Region name.
     pub region: String,
-    /// The world's number in hexadecimal.
+    /// Cluster id, in hexadecimal.
     pub world: String,
-    /// See [`super::ClusterIdentity::fingerprints`].
+    /// Random values of regions and nodes, as `PART=VALUE`. Clusters that were bootstrapped separately share none.
     #[serde(default)]
     pub fingerprints: Vec<String>,
-    /// The node that answers.
+    /// The node that answered.
     pub answered_by: String,
-    /// The region's nodes, by number.
+    /// The region's nodes, ordered by id.
     pub members: Vec<Member>,
     /// The region's Raft groups.
     pub groups: Vec<Group>,
-    /// Slots that are being moved between shards, in the order in which they move.
+    /// Slot moves in progress or queued, in order.
     #[serde(default)]
     pub slot_moves: Vec<SlotMove>,
-    /// How many nodes the region should have. `None` until the current leader of the system group has judged the load
-    /// once.
+    /// Null until the leader of the system group has evaluated the load once.
     pub advice: Option<Advice>,
-    /// The other secret whose session ids the region accepts while `world.secret` changes: `next` or `before`.
+    /// The second secret whose session ids are accepted while `world.secret` is rotated.
+    #[cfg_attr(test, schemars(with = "Option<crate::openapi::StatusOtherSecret>"))]
     pub other_secret: Option<String>,
-    /// Since when the region signs ids with its present secret, in ms since the Unix epoch, as long as it accepts the one before.
+    /// When the region began to sign ids with its current secret. Set only while it accepts the previous one.
+    #[cfg_attr(test, schemars(with = "Option<crate::openapi::UnixMs>"))]
     pub secret_since: Option<u64>,
-    /// What the answering node finds unwell, the worst first.
+    /// Failing health checks of the answering node, most severe first.
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "Vec<crate::openapi::Alert>"))]
     pub findings: Vec<Alert>,
 }
 
-/// A node of the region.
+/// A node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Member {
-    /// Its name.
+    /// Node name.
     pub node: String,
-    /// Its number in the region.
+    /// Node id within the region.
     pub id: u64,
     /// `ready`, `starting` or `down`.
+    #[cfg_attr(test, schemars(with = "crate::openapi::MemberState"))]
     pub state: String,
-    /// Whether leaders and replicas are being moved away from it.
+    /// Whether leadership and replicas are being moved off the node.
     pub draining: bool,
     /// Where to reach it.
     pub addresses: Addresses,
-    /// The version of its binary, if it answered.
+    /// Version of the binary; null if the node did not respond.
     pub version: Option<String>,
-    /// How long it has been running, in ms, if it answered.
+    /// Uptime.
     pub up_ms: Option<u64>,
-    /// The groups that it leads.
+    /// Groups that it leads.
     pub leads: Vec<String>,
-    /// The groups in which it is a voter.
+    /// Groups in which it is a voter.
     pub votes_in: Vec<String>,
-    /// The groups in which it is a learner: it has a replica without a vote.
+    /// Groups in which it is a learner (a replica without a vote).
     pub learns: Vec<String>,
-    /// How much of its CPU it used in the last whole minute.
+    /// CPU use in the last full minute.
     pub busy_percent: Option<f64>,
-    /// How far its clock is ahead of the other nodes' clocks, in ms, or behind if negative, if it answered. More than a
-    /// second away from them it leads nothing.
+    /// Clock skew against the other nodes; negative if behind. A node that is off by more than 1 s leads no group.
     pub clock_ahead_ms: Option<i64>,
     /// The state of its log, if it answered.
     pub log: Option<Log>,
-    /// Whether it is about to stop.
+    /// Whether the node is about to stop.
     #[serde(default)]
     pub stop_intent: StopIntent,
 }
@@ -83,6 +87,7 @@ pub struct Member {
 /// Whether a node is about to stop.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum StopIntent {
     /// It is not, or did not answer.
     #[default]
@@ -93,13 +98,14 @@ pub enum StopIntent {
     Reserved,
 }
 
-/// `POST /v1/stop-intent`: concerns the node that is asked, and stops nothing.
+/// Sets what the contacted node's status shows. It stops nothing: `sojourn cluster ok-to-stop` uses it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SetStopIntent {
-    /// What its status should show.
+    /// `reserved`: may stop at any moment.
     pub intent: StopIntent,
-    /// For how long, unless the node restarts.
+    /// How long it is shown, unless the node restarts.
     pub ttl_ms: u64,
 }
 
@@ -125,25 +131,27 @@ impl From<StopIntent> for stop_intent::StopIntent {
 
 /// A node's addresses, each as `host:port`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Addresses {
-    /// Other nodes.
+    /// For other nodes.
     pub peers: String,
-    /// Redis clients.
+    /// For Redis clients.
     pub resp: String,
-    /// gRPC clients.
+    /// For gRPC clients.
     pub grpc: String,
-    /// Probes, metrics, administration.
+    /// For probes, metrics and this API.
     pub http: String,
 }
 
-/// A node's log.
+/// A node's write-ahead log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Log {
-    /// How many bytes can still be appended.
+    /// Bytes that can still be appended.
     pub room_bytes: u64,
-    /// Whether the log is full: it cannot grow because the disk is full or its size limit is reached, and has hardly any room.
+    /// Whether the log is full, because of the disk or its size limit.
     pub space_refused: bool,
-    /// Written since the node started.
+    /// Bytes written since the node started.
     pub written_bytes: u64,
     /// Syncs since the node started.
     pub syncs: u64,
@@ -151,83 +159,90 @@ pub struct Log {
 
 /// A Raft group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Group {
-    /// `system`, or the shard's number.
+    /// `system`, or a shard number.
     pub group: String,
-    /// The node that leads it, if any.
+    /// The leader's node name.
     pub leader: Option<String>,
-    /// The current Raft term.
+    /// Current Raft term.
     pub term: u64,
-    /// The index of the last log entry of its leader.
+    /// Index of the leader's last log entry.
     pub last: Option<u64>,
-    /// Whether a change of its membership is under way.
+    /// Whether a membership change is in progress.
     pub changing: bool,
-    /// How many slots it holds; `None` for the system group.
+    /// Number of slots; null for the system group.
     pub slots: Option<u32>,
     /// Its replicas.
     pub replicas: Vec<Replica>,
 }
 
-/// A replica of a group.
+/// A replica of a Raft group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Replica {
-    /// The node that has it.
+    /// Node name.
     pub node: String,
     /// Whether it is a voter.
     pub votes: bool,
-    /// The index of the last entry that it applied, if its node answered.
+    /// Index of the last applied entry; null if the node did not respond.
     pub applied: Option<u64>,
-    /// How many log entries it is behind, if the group has a leader.
+    /// Replication lag in log entries; null without a leader.
     pub behind_entries: Option<u64>,
-    /// How long ago the leader last heard from it, in ms.
+    /// Time since the leader last heard from it.
     pub silent_ms: Option<u64>,
 }
 
-/// `POST /v1/members`.
+/// A node to add.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct AddMember {
-    /// The new node's name.
+    /// Node name.
     pub node: String,
     /// The addresses that it will have.
     pub addresses: Addresses,
 }
 
-/// The answer to [`AddMember`].
+/// The reserved node id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Added {
-    /// The node number to start the node with.
+    /// The id to start the node with.
     pub id: u64,
 }
 
-/// `POST /v1/members/drain`.
+/// Starts or cancels a node drain.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "DrainNode"))]
 pub struct Drain {
-    /// The node's name or number.
+    /// Node name or id.
     pub node: String,
-    /// Whether to start or to stop draining.
+    /// True to start, false to cancel.
     pub draining: bool,
 }
 
-/// `POST /v1/members/remove`.
+/// A node to remove.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "RemoveNode"))]
 pub struct Remove {
-    /// The node's name or number.
+    /// Node name or id.
     pub node: String,
-    /// Remove it even if it still has votes, because it is gone for good.
+    /// Remove the node although it is still a voter, because it is permanently lost.
     #[serde(default)]
     pub force: bool,
 }
 
-/// `POST /v1/groups/transfer`.
+/// A leadership transfer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "TransferLeader"))]
 pub struct Transfer {
-    /// `system`, or the shard's number.
+    /// `system`, or a shard number.
     pub group: String,
-    /// The name or number of the node that becomes the leader.
+    /// Name or id of the new leader.
     pub to: String,
 }
 

@@ -9,81 +9,91 @@ use sojourn_core::{Kind, state};
 use sojourn_gateway::notation::escape;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// `POST /v1/regions/conflicts`.
+/// Filter and page of the conflict log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ListConflicts {
-    /// Only entries of this namespace, by its name.
+    /// Only this namespace.
     pub namespace: Option<String>,
     /// Only sessions that belonged to this user on either side.
     pub user: Option<String>,
-    /// The maximum number of entries; a page may have fewer.
+    /// Entries per page, at most 1000. Default: 100.
     pub limit: Option<u64>,
-    /// Where to continue: `next` of the previous page.
+    /// `next` of the previous page.
     pub from: Option<Place>,
-    /// Whether to show session ids as they are, instead of keyed hashes.
+    /// Return session ids instead of keyed hashes.
     pub show_ids: bool,
-    /// Whether to include the fields of both sides.
+    /// Include the fields of both sides.
     pub values: bool,
 }
 
-/// A page of the journal.
+/// A page of the conflict log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Conflicts {
-    /// The entries; within each shard, the earliest come first.
+    /// Oldest first within each shard.
     pub conflicts: Vec<Conflict>,
-    /// The clock of the node that answers.
+    /// The answering node's clock.
+    #[cfg_attr(test, schemars(with = "crate::openapi::UnixMs"))]
     pub now: u64,
-    /// Where the next page starts; `None` after the last one.
+    /// Null on the last page.
     pub next: Option<Place>,
 }
 
-/// A session that two regions wrote without knowing of each other's writes.
+/// A session that two regions wrote concurrently.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Conflict {
-    /// When the conflict was found.
+    /// When the conflict was detected.
+    #[cfg_attr(test, schemars(with = "crate::openapi::UnixMs"))]
     pub at: u64,
-    /// The session's namespace; its number if it has been dropped since.
+    /// Namespace name, or its id if it was dropped.
     pub namespace: String,
-    /// The session's id, or `#` and a keyed hash of it if ids are not shown.
+    /// Session id, or `#` and its keyed hash.
     pub session: String,
-    /// The region that was away. If two regions created the same id at once: the one whose session lost.
+    /// The region that was unreachable. If two regions created the same id, the one that lost.
     pub home: String,
-    /// The first epoch that was drawn for that region after it last served; 0 if two regions created the same id at
-    /// once.
+    /// The first epoch allocated after that region last served; 0 if two regions created the same id.
     pub epoch: u32,
-    /// Which side the session continued with: `mine` or `theirs`; `both` if two residency areas each keep their own session.
+    /// The side that won; `both` if two residency areas each keep their own session.
+    #[cfg_attr(test, schemars(with = "crate::openapi::ConflictKept"))]
     pub kept: String,
-    /// What differs between the sides: `session` (different sessions under one id), `kind`, `life`, `user`, `labels`,
-    /// and the names of fields. The value of a string is called `value`, the members of a set `members`.
+    /// What differs: `session`, `kind`, `life`, `user`, `labels`, or field names (`value` for a string, `members` for a set).
     pub differs: Vec<String>,
-    /// The session as that region had it.
+    /// The session in the region `home`.
     pub mine: Side,
-    /// The session as the other regions had it, if they had it.
+    /// The session in the other regions, if they had it.
     pub theirs: Option<Side>,
 }
 
-/// A session as one side had it.
+/// One version of a conflicting session.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ConflictSide"))]
 pub struct Side {
     /// Its home region.
     pub home: String,
     /// `live`, `destroyed` or `expired`.
+    #[cfg_attr(test, schemars(with = "crate::openapi::ConflictSideLife"))]
     pub life: String,
     /// `string`, `hash`, `set`, `sorted_set` or `list`.
+    #[cfg_attr(test, schemars(with = "crate::openapi::Kind"))]
     pub kind: String,
     /// When it was created or last renamed.
+    #[cfg_attr(test, schemars(with = "crate::openapi::UnixMs"))]
     pub created_at: u64,
     /// When it was last written.
+    #[cfg_attr(test, schemars(with = "crate::openapi::UnixMs"))]
     pub written_at: u64,
-    /// As `epoch.home_epoch.sequence`.
+    /// `epoch.home_epoch.sequence`.
     pub version: String,
-    /// The user that it belongs to, if any.
+    /// Its user.
     pub user: Option<String>,
-    /// The labels that the application gave it.
+    /// Its labels.
     pub labels: BTreeMap<String, String>,
-    /// The fields, if they were requested. Missing if the session itself still has these fields.
+    /// Only with `values`. Absent if the session itself still has these fields.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "BTreeMap<String, String>"))]
     pub fields: Option<BTreeMap<String, String>>,
 }
 

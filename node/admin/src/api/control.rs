@@ -13,59 +13,62 @@ use sojourn_core::{
 };
 use std::collections::BTreeMap;
 
-/// `GET /v1/regions`: the state of the world as the answering node knows it.
+/// The cluster as the answering node knows it. The state can be stale while the control group has no leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Regions {
-    /// The region of the answering node.
+    /// Region of the answering node.
     pub here: String,
-    /// The version of the agreed state, raised with each change. 0 before the first change, and in a world of one
-    /// region.
+    /// Version of the cluster metadata; 0 before the first change and in a single-region cluster.
     pub version: u64,
-    /// Who decides that a region is lost: `automatic` (the control group) or `operator`.
+    /// Who starts a failover: the control group or an operator.
+    #[cfg_attr(test, schemars(with = "crate::openapi::RegionsFailover"))]
     pub failover: String,
-    /// How long leases last, in ms.
+    /// Lease duration.
     pub lease_ms: u64,
-    /// How many ended sessions a region remembers for one that is away.
+    /// How many tombstones a region keeps for an unreachable region.
     #[serde(default)]
     pub tombstones_max: u64,
-    /// The control group; `None` if its leader does not answer.
+    /// Null if the leader of the control group does not respond.
     pub control: Option<ControlGroup>,
-    /// Why this region cannot join the world, if it cannot.
+    /// Why this region cannot join the cluster.
     pub problem: Option<String>,
-    /// Namespaces whose settings in this region contradict those of the world, and what to do about each.
+    /// Namespaces whose settings here contradict the cluster's, each with a fix.
     #[serde(default)]
     pub contradictions: Vec<String>,
-    /// How many conflicts the journal has; `None` if not all shards answer in time.
+    /// Entries in the conflict log; null if a shard did not respond within 1 s.
     pub conflicts: Option<u64>,
-    /// The namespaces whose sessions stay in their area.
+    /// Namespaces with data residency.
     #[serde(default)]
     pub staying: Vec<String>,
-    /// The regions, by number.
+    /// All regions, ordered by id.
     pub regions: Vec<RegionStatus>,
 }
 
-/// The control group.
+/// The cross-region Raft group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ControlGroup {
     /// Its leader.
     pub leader: Voter,
-    /// The current Raft term.
+    /// Current Raft term.
     pub term: u64,
-    /// Its voters, up to three per region.
+    /// One voter per region.
     pub voters: Vec<Voter>,
 }
 
 /// A voter of the control group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Voter {
-    /// The region.
+    /// Region name.
     pub region: String,
-    /// The node's number in that region.
+    /// Node id in that region.
     pub node: u64,
-    /// The node's name, if the answering node knows it.
+    /// Node name, if known.
     #[serde(default)]
     pub name: Option<String>,
-    /// Whether it does not answer the leader.
+    /// Whether the leader cannot reach it.
     #[serde(default)]
     pub silent: bool,
 }

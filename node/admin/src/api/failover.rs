@@ -8,90 +8,91 @@ use serde::{Deserialize, Serialize};
 use sojourn_cluster::{region::failover::shard_report::SessionsByHome, world::control::Figures};
 use sojourn_core::{RegionId, control::ControlState, failover::heir_among};
 
-/// `POST /v1/regions/policy`. Settings that are missing stay as they are.
+/// Omitted settings are unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "FailoverPolicy"))]
 pub struct LossPolicy {
-    /// Who decides that a region is lost: `automatic` or `operator`.
+    /// Who starts a failover.
+    #[cfg_attr(test, schemars(with = "Option<crate::openapi::RegionsFailover>"))]
     pub failover: Option<String>,
-    /// How long leases last, in ms.
+    /// Lease duration, 1000 to 600000. It is rejected if too short for the round-trip time between regions.
     pub lease_ms: Option<u64>,
-    /// How many ended sessions a region remembers for one that is away.
+    /// How many tombstones a region keeps for an unreachable region.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tombstones_max: Option<u64>,
 }
 
-/// `POST /v1/regions/failover`.
+/// A region to fail over.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FailOver {
-    /// The region's name.
+    /// Region name.
     pub region: String,
-    /// States that the region is down or may be cut off: the failover does not wait for its leases to expire.
+    /// Do not wait for the region's lease to expire. Use it on one side of a network partition only: forcing both causes split brain.
     #[serde(default)]
     pub force: bool,
 }
 
-/// `POST /v1/regions/failback`.
+/// A region to fail back.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FailBack {
-    /// The region's name.
+    /// Region name.
     pub region: String,
-    /// Does not wait for the region to catch up with its acting primary.
+    /// Do not wait for the region to catch up with its acting primary. Requests for its sessions fail until it has.
     // Left out if unset, because earlier releases refuse fields that they do not know.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
 }
 
 /// The query of `POST /v1/regions/failback`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FailBackCondition {
-    /// Answers 409 if the region still lags after a few seconds. By default the failback then starts: callers may ask only once.
+    /// If the region still lags behind its acting primary after five seconds, answer 409 instead of starting.
+    // By default the failback then starts: callers may ask only once.
     #[serde(default)]
     pub if_caught_up: bool,
 }
 
-/// `POST /v1/regions/forget`. Refused unless others write the region's sessions; it cannot be undone.
+/// Names a region.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct ForgetRegion {
-    /// The region's name.
-    pub region: String,
-}
-
-/// `POST /v1/regions/failover/plan`: asks what a failover of a region would do.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct FailOverWhatIf {
-    /// The region's name.
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct RegionName {
+    /// Region name.
     pub region: String,
 }
 
 /// What a failover would do.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "FailoverPlan"))]
 pub struct FailOverPlan {
-    /// The regions whose sessions would get another writer.
+    /// Home regions that would get a new primary.
     pub homes: Vec<HandedOver>,
-    /// How long the lease lasts that the region may still have, in ms; `None` if it needs none.
+    /// Duration of the lease that the region may still hold; null if it needs none.
     pub lease_ms: Option<u64>,
-    /// How long ago the region was heard, in ms, if that is known.
+    /// Time since the region was last heard from.
     pub silent_ms: Option<u64>,
 }
 
-/// A home region that would get another writer.
+/// A home region that would get a new primary.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "PlannedTakeover"))]
 pub struct HandedOver {
     /// The home region.
     pub region: String,
-    /// Who would write its sessions; `None` if no region could.
+    /// The new primary; null if no region can take over.
     pub to: Option<String>,
-    /// How many sessions it has; `None` if not all shards answer in time, or if some stay in another area.
+    /// Its sessions; null if a shard did not respond in time or some are pinned to another area.
     pub sessions: Option<u64>,
-    /// The namespaces whose sessions nobody would serve until it is back, because they stay in its area and `to` is in another.
+    /// Namespaces that would be unavailable until it returns, because `to` is in another area.
     #[serde(default)]
     pub closed: Vec<String>,
-    /// Its area, if only a region of that may take over and none can.
+    /// Its area, if only a region of that area may take over and none can.
     #[serde(default)]
     pub waits_for_area: Option<String>,
 }

@@ -4,69 +4,76 @@ use serde::{Deserialize, Serialize};
 use sojourn_cluster::world::routing::home_choice::Explanation;
 use sojourn_core::routing::{Coordinates, Precision, Why};
 
-/// `POST /v1/regions/route`.
+/// A client address to look up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RouteOf {
-    /// A client's address.
+    /// IPv4 or IPv6 address.
     pub address: String,
 }
 
-/// The home region that a new session of this address would get, and why.
+/// The home region that a new session from an address would get.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Route {
-    /// The address that was looked up. For an IPv6 address that contains an IPv4 address, that is the IPv4 address.
+    /// The address that was looked up. An IPv4 address embedded in IPv6 is unwrapped.
     pub address: String,
-    /// The two letters of its country, if it is known.
+    /// Two-letter country code.
     pub country: Option<String>,
-    /// The coordinates from which distances are measured, if known.
+    /// The point from which distances are measured.
     pub coordinates: Option<Degrees>,
-    /// What the coordinates stand for: the `address`, or the middle of the `country` or `continent`.
+    /// Whether the coordinates are those of the `address` or the center of the `country` or `continent`.
     pub measured_from: Option<String>,
-    /// The country's region according to the country table, even if the world has no such region.
+    /// The region in the country table, even if the cluster has no such region.
     pub table_region: Option<String>,
-    /// The home region; `None` if no region accepts new sessions.
+    /// The home region; null if no region accepts new sessions.
     pub region: Option<String>,
-    /// The rule that decided: `country`, `nearest`, `default`, `placeless`, `chosen`, or `none`.
+    /// The rule that decided.
+    #[cfg_attr(test, schemars(with = "crate::openapi::RouteWhy"))]
     pub why: String,
     /// The region that would have been chosen if it accepted new sessions.
     pub instead_of: Option<String>,
-    /// The reason in words.
+    /// The explanation as text.
     pub reason: String,
-    /// All regions that were considered.
+    /// All regions considered.
     pub regions: Vec<Candidate>,
     /// The database that located the address.
     pub database: GeoDatabase,
 }
 
-/// Coordinates in degrees.
+/// A position in degrees.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Coordinates"))]
 pub struct Degrees {
-    /// North of the equator.
+    /// Positive north of the equator.
     pub latitude: f64,
-    /// East of Greenwich.
+    /// Positive east of Greenwich.
     pub longitude: f64,
 }
 
 /// A region that was considered.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "RouteCandidate"))]
 pub struct Candidate {
-    /// Its name.
+    /// Region name.
     pub region: String,
-    /// Its distance, if known.
+    /// Distance, if known.
     pub distance_km: Option<u32>,
     /// Whether it accepts new sessions.
     pub takes_new: bool,
 }
 
-/// A geo-IP database.
+/// The GeoIP database in use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct GeoDatabase {
-    /// The path of its file; `None` for the built-in database.
+    /// Path; null for the built-in database.
     pub file: Option<String>,
-    /// Its type, such as `GeoLite2-City`.
+    /// Type, such as `GeoLite2-City`.
     pub kind: String,
     /// When it was built.
+    #[cfg_attr(test, schemars(with = "crate::openapi::UnixMs"))]
     pub built_ms: u64,
 }
 

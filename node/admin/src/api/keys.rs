@@ -2,29 +2,30 @@
 
 use serde::{Deserialize, Serialize};
 
-/// `GET /v1/keys`: the keys of the region's nodes.
+/// The encryption keys of the region's nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Keys"))]
 pub struct SealingKeys {
-    /// The keys, in the order of the rings.
+    /// In key ring order.
     pub keys: Vec<SealingKey>,
-    /// How many sessions lie in another form than their namespace wants and could not be stored anew yet.
+    /// Sessions that could not yet be rewritten in the form that their namespace requires.
     pub waiting: u64,
-    /// Whether all sessions were looked at since the settings of a namespace changed last, and all are as they should be. Until
-    /// then the numbers of sessions may be too low.
+    /// Whether all sessions were checked since the last change of settings and all conform. Until then, counts may be too low.
     pub is_done: bool,
 }
 
-/// One key.
+/// An encryption key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Key"))]
 pub struct SealingKey {
-    /// Its name.
+    /// Key name.
     pub key: String,
-    /// The namespaces that it encrypts.
+    /// Namespaces that it encrypts.
     pub seals: Vec<String>,
-    /// How many sessions cannot be read without it, as last counted.
+    /// Sessions that need it, as last counted.
     pub sessions: u64,
-    /// The nodes that do not have it, or do not answer.
+    /// Nodes that lack it or did not respond.
     pub missing_at: Vec<String>,
-    /// The nodes that have another key under this name.
+    /// Nodes that have a different key under this name.
     pub differs_at: Vec<String>,
 }

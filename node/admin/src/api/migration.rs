@@ -4,49 +4,56 @@ use serde::{Deserialize, Serialize};
 use sojourn_migrate::MigrationStatus;
 use std::collections::BTreeMap;
 
-/// `GET /v1/migrations`.
+/// All migrations.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Migrations"))]
 pub struct MigrationList {
     /// All namespaces that move.
+    #[cfg_attr(test, schemars(with = "Vec<crate::openapi::MigrationStatus>"))]
     pub migrations: Vec<MigrationStatus>,
 }
 
-/// `POST /v1/migrations/check`: asks every node whether it can use a store.
+/// A store to check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct CheckStore {
     /// The settings of the store; `url` says where it is.
+    #[cfg_attr(test, schemars(with = "crate::openapi::Store"))]
     pub store: BTreeMap<String, String>,
 }
 
 /// The query of `POST /v1/migrations/check`: the migration that the store is for.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct CheckedFor {
-    /// The namespace.
+    /// The namespace that would be migrated.
     pub namespace: Option<String>,
-    /// The phase in which it would begin.
+    /// The phase in which it would start.
     #[serde(default = "first_phase")]
     pub phase: u8,
-    /// As [`BeginMigration::add`].
+    /// Whether it would be added.
     #[serde(default)]
     pub add: bool,
 }
 
-/// `POST /v1/migrations`.
+/// A migration to start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct BeginMigration {
-    /// The namespace.
+    /// Namespace name.
     pub namespace: String,
     /// The settings of the old store.
+    #[cfg_attr(test, schemars(with = "crate::openapi::Store"))]
     pub store: BTreeMap<String, String>,
-    /// 1, or 5 to move from here to that store.
+    /// 1 to migrate to Sojourn, 5 to migrate from Sojourn to the store.
     #[serde(default = "first_phase")]
     pub phase: u8,
-    /// Whether to begin although the check finds obstacles.
+    /// Start although the check finds obstacles.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
-    /// Whether to add the store to the namespace's migration, as that of the answering node's region.
+    /// Add the store to a migration, for the answering node's region.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub add: bool,
 }
@@ -55,44 +62,49 @@ fn first_phase() -> u8 {
     1
 }
 
-/// `POST /v1/migrations/{namespace}/advance`.
+/// Options for the next phase.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct AdvanceMigration {
-    /// The share of the sessions that both stores have in phase 2. There it changes the share only.
+    /// Percentage of sessions to write to both stores in phase 2. In phase 2, it changes only the percentage.
     pub percent: Option<u8>,
-    /// Whether to go on although something speaks against it.
+    /// Advance although `blocked_by` is not empty. It does not override a node that has not learned the current phase.
     pub force: bool,
 }
 
 /// The query of `POST /v1/migrations/{namespace}/advance`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct AdvanceWait {
-    /// Whether to wait for the comparison before phase 4, which is the default. Otherwise the answer is 409 after a few seconds.
+    /// Wait for the comparison before phase 4. If false, the answer is 409 when it takes over seven seconds. Default: true.
     pub wait: Option<bool>,
 }
 
-/// `POST /v1/migrations/{namespace}/rollback`.
+/// The target of a rollback.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RollBack {
-    /// The phase to return to; the one before if it is not given.
+    /// Target phase; the previous one by default. The current phase cancels a rollback in progress.
     pub to: Option<u8>,
 }
 
-/// `POST /v1/migrations/{namespace}/pause`.
+/// Pauses or resumes copying.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PauseMigration {
-    /// Whether copying is paused.
+    /// True to pause.
     pub paused: bool,
 }
 
-/// `POST /v1/migrations/{namespace}/verify`.
+/// The size of a comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct VerifyMigration {
-    /// About how many sessions to compare. Without a number all are, and what differs is mended.
+    /// Approximate sample size. If omitted, all sessions are compared and differences repaired; the response may come before that ends.
     #[serde(default = "all")]
     pub sessions: u64,
 }
@@ -101,10 +113,11 @@ fn all() -> u64 {
     u64::MAX
 }
 
-/// `POST /v1/migrations/{namespace}/unreadable`.
+/// A page of unreadable entries.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ListUnreadable {
-    /// Where the last page ended; `None` to start.
+    /// `next` of the previous page.
     pub from: Option<String>,
 }

@@ -34,9 +34,7 @@ pub use cluster::{
 };
 pub use conflict::{Conflict, Conflicts, ListConflicts, Side};
 pub use control::{ControlGroup, Regions, Voter};
-pub use failover::{
-    FailBack, FailBackCondition, FailOver, FailOverPlan, FailOverWhatIf, ForgetRegion, HandedOver, LossPolicy,
-};
+pub use failover::{FailBack, FailBackCondition, FailOver, FailOverPlan, HandedOver, LossPolicy, RegionName};
 pub use home_choice::{Candidate, Degrees, GeoDatabase, Route, RouteOf};
 pub(crate) use identity::fingerprints;
 pub use identity::{ClusterIdentity, ClusterMatch};
@@ -47,7 +45,7 @@ pub use migration::{
 };
 pub use namespace::{Change, Create, Created, Namespace, Namespaces};
 pub use rebalance::{Advice, Coming, Kept, Lead, Move, Rebalance, SetRebalancing, WhatIf};
-pub use region_drain::{DrainRegion, DrainWhatIf, Draining, Goes, Stays};
+pub use region_drain::{DrainRegion, Draining, Goes, Stays};
 pub use region_status::{Acts, Cut, Orphans, RegionStatus, Stray};
 pub use session::{
     Counted, Destroyed, Find, Found, List, MoveSession, MovedSession, Page, Place, Prune, Pruned, RevokeOthers,
@@ -73,18 +71,20 @@ pub use sojourn_migrate::{MigrationStatus, StoreStatus, UnreadablePage};
 
 use serde::{Deserialize, Serialize};
 
-/// The answer to a request that failed.
+/// The body of an error response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Error"))]
 pub struct Problem {
-    /// What happened.
+    /// What failed.
     pub error: String,
-    /// What to do about it; empty if `error` says so already.
+    /// How to fix it. Absent if `error` already says so.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub mend: String,
 }
 
-/// The answer to a request that succeeded and returns no data.
+/// Success without data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Done {
     /// Always true.
     pub done: bool,

@@ -5,54 +5,62 @@ use sojourn_core::policy;
 use sojourn_gateway::notation::SETTINGS;
 use std::collections::BTreeMap;
 
-/// `GET /v1/namespaces`.
+/// All namespaces.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Namespaces {
-    /// All namespaces, by number.
+    /// Ordered by id.
     pub namespaces: Vec<Namespace>,
 }
 
 /// A namespace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Namespace {
-    /// Its name.
+    /// Name.
     pub namespace: String,
-    /// Its number.
+    /// Id.
     pub id: u32,
-    /// Whether it has a password. Without one, only clients on the node's own machine are accepted.
+    /// Whether it has a password of its own.
     pub has_password: bool,
     /// Its settings.
+    #[cfg_attr(test, schemars(with = "crate::openapi::Settings"))]
     pub settings: BTreeMap<String, String>,
 }
 
-/// `POST /v1/namespaces`.
+/// A namespace definition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "CreateNamespace"))]
 pub struct Create {
-    /// Its name.
+    /// Name.
     pub namespace: String,
-    /// Settings that differ from the defaults.
+    /// Omitted settings get their defaults.
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "crate::openapi::Settings"))]
     pub settings: BTreeMap<String, String>,
-    /// The hash of its password, as [`sojourn_cluster::api::passwords::hash`] makes it.
+    /// `pbkdf2-sha256$ROUNDS$SALT$HASH`, with salt and hash in hexadecimal. The CLI uses 120000 rounds and a 16-byte salt.
     pub password_hash: Option<String>,
 }
 
-/// The answer to [`Create`].
+/// The new namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Created {
-    /// The namespace's number.
+    /// Namespace id.
     pub id: u32,
 }
 
-/// `PATCH /v1/namespaces/{name}`.
+/// Omitted settings are unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ChangeNamespace"))]
 pub struct Change {
     /// The settings to change; the others stay.
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "crate::openapi::Settings"))]
     pub settings: BTreeMap<String, String>,
-    /// The hash of a new password; an empty text removes the password.
+    /// Hash of the new password, as on creation. An empty string removes the password.
     pub password_hash: Option<String>,
 }
 

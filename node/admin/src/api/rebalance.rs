@@ -5,106 +5,114 @@ use serde::{Deserialize, Serialize};
 use sojourn_cluster::region::{admin::status::RegionStatus, membership::rebalance};
 use sojourn_core::{NodeId, node_count, placement::GroupName, rebalancing::PlannedMove};
 
-/// How many nodes a region should have, for autoscalers.
+/// The recommended number of nodes, for autoscalers.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Advice {
-    /// The recommended number of nodes.
+    /// Recommended number of nodes.
     pub wanted: u32,
-    /// The number of nodes at the time of judgement, without those being drained.
+    /// Number of nodes when evaluated, excluding draining ones.
     pub nodes: u32,
-    /// `busy`, `idle`, `steady`, `settling` (replicas are being moved, or a node has not reported its load) or
-    /// `least` (the region needs as many nodes as replicas).
+    /// `settling`: replicas are moving or a node has not reported its load. `least`: each replica needs a node.
+    #[cfg_attr(test, schemars(with = "crate::openapi::AdviceReason"))]
     pub reason: String,
-    /// How much of its CPU the average node used in the minute before.
+    /// Average CPU use of a node in the previous minute.
     pub busy_percent: Option<f64>,
 }
 
-/// `GET /v1/rebalance`, and what `POST /v1/rebalance/plan` answers.
+/// Planned and running moves of replicas, leaders and slots.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Rebalance {
     /// Whether rebalancing is paused.
     pub paused: bool,
-    /// The most bytes per second that each node sends in snapshots; `None` for no limit.
+    /// Snapshot bandwidth limit per node; null for none.
     pub bytes_per_s_max: Option<u64>,
-    /// New replicas that are still catching up.
+    /// New replicas that are catching up.
     pub coming: Vec<Coming>,
-    /// Replicas that will be moved, one after the other.
+    /// Planned replica moves, in order.
     pub moves: Vec<Move>,
-    /// Changes of leadership that follow these moves.
+    /// Leadership transfers that follow them.
     pub leads: Vec<Lead>,
-    /// Slots that are being moved between shards, in the order in which they move.
+    /// Slot moves in progress or queued, in order.
     #[serde(default)]
     pub slot_moves: Vec<SlotMove>,
-    /// Replicas on nodes that are being drained which stay there, because no other node can take them.
+    /// Replicas that remain on draining nodes because no other node can take them.
     #[serde(default)]
     pub kept: Vec<Kept>,
-    /// How many nodes may fail at the same time after all this, whichever they are: each group then still has a majority.
+    /// How many arbitrary nodes can fail afterwards with every group keeping its quorum.
     pub spare_nodes: Option<u64>,
 }
 
-/// What a drained node keeps.
+/// Replicas that a draining node keeps.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "KeptReplicas"))]
 pub struct Kept {
-    /// The node.
+    /// Node name.
     pub node: String,
-    /// The groups: `system`, or the numbers of shards.
+    /// `system`, or shard numbers.
     pub groups: Vec<String>,
 }
 
-/// A new replica that is still catching up.
+/// A replica that is catching up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "NewReplica"))]
 pub struct Coming {
-    /// The shard's number.
+    /// Shard number.
     pub group: String,
-    /// The node that it is on.
+    /// Node name.
     pub node: String,
-    /// How many log entries it is behind, if its leader is known.
+    /// Replication lag in log entries.
     pub behind_entries: Option<u64>,
 }
 
-/// A planned change of a group's voters.
+/// A planned change of voters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ReplicaMove"))]
 pub struct Move {
-    /// `system`, or the shard's number.
+    /// `system`, or a shard number.
     pub group: String,
-    /// The voters before the change.
+    /// Voters before.
     pub from: Vec<String>,
-    /// The voters after the change.
+    /// Voters after.
     pub to: Vec<String>,
-    /// How many bytes the sessions of the shard have, if its leader tells.
+    /// Size of the shard's sessions.
     pub bytes: Option<u64>,
 }
 
-/// A planned change of a shard's leader.
+/// A planned leadership transfer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "LeaderMove"))]
 pub struct Lead {
-    /// The shard's number.
+    /// Shard number.
     pub group: String,
-    /// The current leader, if there is one.
+    /// Current leader.
     pub from: Option<String>,
-    /// The node that becomes the leader.
+    /// New leader.
     pub to: String,
 }
 
-/// `POST /v1/rebalance`. Settings that are missing stay as they are.
+/// Omitted settings are unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SetRebalancing {
-    /// Whether to pause rebalancing.
+    /// Pause or resume rebalancing.
     pub paused: Option<bool>,
-    /// The most bytes per second that each node sends in snapshots; 0 for no limit.
+    /// Snapshot bandwidth limit per node; 0 for none.
     pub bytes_per_s_max: Option<u64>,
 }
 
-/// `POST /v1/rebalance/plan`: asks what would be moved after a change that is not made yet.
+/// A hypothetical membership change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "RebalanceWhatIf"))]
 pub struct WhatIf {
-    /// The name or number of a node to be drained.
+    /// Name or id of a node to drain.
     pub drained: Option<String>,
-    /// The name of a node to be added.
+    /// Name of a node to add.
     pub joining: Option<String>,
-    /// The name or number of a node to be removed.
+    /// Name or id of a node to remove.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub removed: Option<String>,
 }

@@ -10,55 +10,51 @@ use sojourn_core::{
 };
 use std::collections::BTreeMap;
 
-/// `POST /v1/regions/drain`.
+/// Starts or cancels a region drain.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct DrainRegion {
-    /// The region's name.
+    /// Region name.
     pub region: String,
-    /// Whether to start or to stop moving its sessions away.
+    /// True to start, false to cancel.
     pub draining: bool,
 }
 
-/// `POST /v1/regions/drain/plan`: asks where the sessions of a region would go if it were drained.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct DrainWhatIf {
-    /// The region's name.
-    pub region: String,
-}
-
-/// Where the sessions of a region go if it is drained.
+/// Where the sessions of a drained region go.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "DrainPlan"))]
 pub struct Draining {
-    /// How many go to which region. Sessions of namespaces in which sessions follow their users go to the region that
-    /// uses them instead.
+    /// Sessions per target region. With rehoming (`travel`), sessions go to the region that uses them instead.
     pub goes: Vec<Goes>,
-    /// How many stay, and why.
+    /// Sessions that cannot move.
     pub stays: Vec<Stays>,
-    /// The namespaces whose sessions are missing here, because they stay in another area than that of the answering region.
+    /// Namespaces not counted, because they are pinned to another area than the answering node's.
     #[serde(default)]
     pub uncounted: Vec<String>,
 }
 
-/// Sessions that go to another region.
+/// Sessions that move to one region.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "DrainTarget"))]
 pub struct Goes {
-    /// The region that they move to.
+    /// Target region.
     pub region: String,
-    /// How many.
+    /// Number of sessions.
     pub sessions: u64,
 }
 
-/// Sessions that stay in a drained region.
+/// Sessions that remain in a drained region.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "DrainRemainder"))]
 pub struct Stays {
-    /// Their namespace; its number if it has been dropped since.
+    /// Namespace name, or its id if it was dropped.
     pub namespace: String,
-    /// How many.
+    /// Number of sessions.
     pub sessions: u64,
-    /// The reason: `residency` (no other region may hold them), `no_region` (none of those that may hold them accepts
-    /// sessions now) or `not_acting` (other regions write the drained region's sessions).
+    /// `residency`: no other region may hold them. `no_region`: no eligible region accepts sessions now. `not_acting`: the region is failed
+    /// over.
+    #[cfg_attr(test, schemars(with = "crate::openapi::DrainRemainderWhy"))]
     pub why: String,
 }
 

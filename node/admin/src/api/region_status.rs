@@ -10,125 +10,130 @@ use sojourn_core::{
     reconciliation::Tally,
 };
 
-/// A region.
+/// A region and the state of the sessions whose home it is.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Region"))]
 pub struct RegionStatus {
-    /// Its number.
+    /// Region id.
     pub id: u16,
-    /// Its name.
+    /// Region name.
     pub region: String,
-    /// Who writes its sessions: `serving` (the region itself), `fenced`, `gathering`, `catching_up` (nobody yet),
-    /// `open` (other regions), `returning` (still other regions, while this one settles its old writes), `forgotten`
-    /// (other regions, for good).
+    /// `serving`: it is primary for its sessions. `fenced`, `gathering`, `catching_up`: ownership is being transferred and there is no
+    /// primary. `open`: failed over. `returning`: failed over, and reconciling its old writes. `forgotten`: permanently removed.
+    #[cfg_attr(test, schemars(with = "crate::openapi::RegionPhase"))]
     pub phase: String,
-    /// Why a region in phase `serving` may not be serving: `unreachable` (the control group does not hear from it), `no_lease` (it
-    /// is the answering region, and its lease has expired) or `unknown` (the control group has no leader that could tell).
+    /// Present if a region in phase `serving` is not serving, or the control group cannot tell.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "crate::openapi::RegionCondition"))]
     pub condition: Option<String>,
     /// The epoch under which its sessions are written.
     pub epoch: u32,
-    /// Which region writes its sessions, by ranges of slots. Empty while that is being decided.
+    /// The primary region by slot range. Empty during a transfer.
     pub acting: Vec<Acts>,
-    /// Why that is being decided, if it is: `lost`, `operator`, `operator_force` or `failback`.
+    /// Cause of the transfer in progress.
+    #[cfg_attr(test, schemars(with = "Option<crate::openapi::RegionCause>"))]
     pub cause: Option<String>,
-    /// When the handover began, in ms since the Unix epoch.
+    /// When that transfer began.
+    #[cfg_attr(test, schemars(with = "Option<crate::openapi::UnixMs>"))]
     pub since_ms: Option<u64>,
-    /// During a handover: the regions that have reported how much of the data they have.
+    /// Regions that have reported their replication position for the transfer.
     pub answered: Vec<String>,
     /// Whether it needs a lease to write.
     pub leased: bool,
-    /// Whether it was fenced and has not come back.
+    /// Whether it was fenced and has not returned.
     pub away: bool,
-    /// Whether other regions have written its sessions since, and its own last writes are not yet reconciled with
-    /// theirs.
+    /// Whether its last writes still have to be reconciled with those of the acting primary.
     pub diverged: bool,
-    /// Whether it has been away so long that other regions may have dropped tombstones it has not seen. Then it
-    /// returns by copy.
+    /// Whether it was away so long that others may have dropped tombstones. It then needs a full resync.
     #[serde(default)]
     pub outlasted: bool,
-    /// How it may come back: `merge` (with its data), `copy` (with a copy of what the others have; what only it had
-    /// written goes to the journal), `copying` (it is doing that), or `never` (it was forgotten).
+    /// How it can rejoin. `merge`: with its data. `copy`: by full resync; its unreplicated writes go to the conflict log. `copying`: resync
+    /// in progress. `never`: it was forgotten.
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "crate::openapi::RegionWayBack"))]
     pub way_back: String,
-    /// If it returns by copy: how many ended sessions another region remembered for it when that was decided.
+    /// How many tombstones another region held for it when a full resync was decided.
     pub tombstones: Option<u64>,
     /// Whether its sessions are being moved to other regions.
     pub draining: bool,
-    /// How long ago the leader of the control group last heard from it, in ms; `None` if unknown.
+    /// Time since the leader of the control group last heard from it.
     pub silent_ms: Option<u64>,
-    /// The number of the node that votes for it in the control group.
+    /// Id of its voter in the control group.
     pub voter: Option<u64>,
-    /// Its name, if the answering node knows it.
+    /// Name of that node, if known.
     pub voter_name: Option<String>,
-    /// Regions that did not report before other regions took over. Writes that were acknowledged with `ack = geo` may
-    /// exist only there.
+    /// Regions that did not report before the takeover. Writes acknowledged with `ack = geo` may exist only there.
     pub unheard: Vec<String>,
-    /// The data that may be missing since the region was lost.
+    /// Writes that may be missing since the region was lost.
     pub cut: Vec<Cut>,
-    /// What happened to writes that only this region had, when it last returned.
+    /// What happened to its unreplicated writes when it last returned.
     pub orphans: Option<Orphans>,
-    /// Regions that were writing its sessions when they were lost themselves, and what happened to their last writes.
+    /// Regions that were lost while acting as its primary.
     #[serde(default)]
     pub strays: Vec<Stray>,
-    /// How many sessions have it as their home region, as counted in the answering region: without those that stay in another area.
-    /// `None` if not all shards answer in time.
+    /// Sessions whose home it is, excluding those pinned to another area than the answering node's. Null if a shard did not respond within
+    /// 1 s.
     pub homes: Option<u64>,
-    /// Where its sessions will go, if it is being drained and they could be counted.
+    /// Where its sessions will go, while it is draining.
     pub drain: Option<Draining>,
     /// What areas mean for it.
     #[serde(default)]
     pub residency: RegionResidency,
 }
 
-/// A range of slots and the region that writes its sessions.
+/// The primary region for a slot range.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ActingPrimary"))]
 pub struct Acts {
-    /// The region that writes.
+    /// Region name.
     pub region: String,
-    /// The first slot.
+    /// First slot.
     pub first: u16,
-    /// The last.
+    /// Last slot, inclusive.
     pub last: u16,
 }
 
-/// A region that was writing another region's sessions when it was lost.
+/// A region that was lost while acting as primary for another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "LostActingPrimary"))]
 pub struct Stray {
-    /// Which.
+    /// Region name.
     pub region: String,
-    /// What happened to the writes that only it had; `None` until that is settled.
+    /// Null until its writes are reconciled.
     pub orphans: Option<Orphans>,
 }
 
-/// The writes of one shard that may be missing after a failover.
+/// The writes of one shard that may be missing after a failover (the RPO).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "LossWindow"))]
 pub struct Cut {
-    /// The region whose shard it is.
+    /// The region that the shard belongs to.
     pub region: String,
-    /// The shard.
+    /// Shard number.
     pub shard: u32,
-    /// The region that has the most of them.
+    /// The region that received the most from it.
     pub at: String,
-    /// The number of log entries that are known to be missing.
+    /// Log entries known to be missing.
     pub entries: u64,
-    /// The length of the period from which entries may be missing, in ms.
+    /// Length of the period from which writes may be missing.
     pub ms: u64,
-    /// When the last change that another region has was written, by the shard's clock, in ms since the Unix epoch; 0
-    /// if there is none.
+    /// Time of the last replicated change, by the shard's clock; 0 if there is none.
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "crate::openapi::UnixMs"))]
     pub since_ms: u64,
 }
 
-/// What happened to the writes that only one region had when it was lost.
+/// The outcome of reconciling unreplicated writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Reconciled"))]
 pub struct Orphans {
-    /// Writes that the other regions had received after all.
+    /// Writes that had been replicated after all.
     pub already_applied: u64,
-    /// Writes that were merged with what was written since.
+    /// Writes merged with later ones.
     pub merged: u64,
-    /// Writes that were applied as they were, since the session had not changed in the meantime.
+    /// Writes applied as they were, because the session had not changed since.
     pub fast_forwarded: u64,
-    /// Writes that conflicted with what was written since. Both values are in the journal.
+    /// Conflicting writes. Both values are in the conflict log.
     pub journaled: u64,
 }
 

@@ -6,143 +6,153 @@ use sojourn_core::{Fields, Kind, Life, Version, View, ids::NEVER, region::DEFAUL
 use sojourn_gateway::notation::escape;
 use std::collections::BTreeMap;
 
-/// `POST /v1/sessions/get` and `/v1/sessions/destroy`. The id is a credential, so it is in the body and not in the
-/// URL.
+/// Names a session. Ids are credentials, so they go in the body and not in the URL.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "FindSession"))]
 pub struct Find {
-    /// The namespace's name.
+    /// Namespace name.
     #[serde(default = "default_namespace")]
     pub namespace: String,
-    /// The id.
+    /// Session id.
     pub id: String,
-    /// Whether to include the fields.
+    /// Include the fields. Ignored by `destroy`.
     #[serde(default)]
     pub values: bool,
 }
 
-/// The answer to `get`.
+/// A session lookup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "FoundSession"))]
 pub struct Found {
-    /// The session, if there is a live one under that id.
+    /// Null if there is no live session with this id.
     pub session: Option<Session>,
 }
 
-/// The answer to `destroy`.
+/// The result of a deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Destroyed {
-    /// How many sessions were destroyed: 1, or 0 if there was no live one under that id.
+    /// Number of sessions deleted.
     pub destroyed: u64,
 }
 
-/// `POST /v1/sessions/move`: moves a session to another home region.
+/// A session to rehome.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct MoveSession {
-    /// The namespace's name.
+    /// Namespace name.
     #[serde(default = "default_namespace")]
     pub namespace: String,
-    /// The id.
+    /// Session id.
     pub id: String,
-    /// The name of the new home region.
+    /// The new home region.
     pub to: String,
-    /// Whether it may be in another area, although the namespace's sessions stay in theirs.
+    /// Allow a pinned session to leave its area.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub leave_area: bool,
 }
 
-/// The answer to `move`.
+/// The result of a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Moved"))]
 pub struct MovedSession {
-    /// Whether it was moved; false if that region was its home already.
+    /// False if that region was already its home.
     pub moved: bool,
 }
 
-/// `POST /v1/sessions/revoke`: ends all sessions of a user, in all regions.
+/// A user to log out everywhere.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RevokeUser {
-    /// The namespace's name.
+    /// Namespace name.
     #[serde(default = "default_namespace")]
     pub namespace: String,
     /// The user.
     pub user: String,
-    /// How long to wait for regions that do not answer, in ms: at most 10 000; 2000 if it is left out.
+    /// How long to wait for unreachable regions, at most 10000. Default: 2000.
     pub wait_ms: Option<u64>,
 }
 
-/// `POST /v1/sessions/revoke-others`: ends all sessions of a user except some. Answers [`Destroyed`].
+/// A user and the sessions to keep.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RevokeOthers {
-    /// The namespace's name.
+    /// Namespace name.
     #[serde(default = "default_namespace")]
     pub namespace: String,
     /// The user.
     pub user: String,
-    /// The ids of the sessions that stay.
+    /// Ids of the sessions to keep.
     pub except: Vec<String>,
 }
 
-/// The answer to `revoke`.
+/// The result of a revocation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Revoked"))]
 pub struct RevokedUser {
     /// The user's new revocation epoch.
     pub revocation_epoch: u64,
-    /// How many sessions were destroyed.
+    /// Number of sessions deleted.
     pub destroyed: u64,
-    /// The names of the regions in which the sessions are ended.
+    /// Regions that have applied the revocation.
     pub acknowledged: Vec<String>,
-    /// The names of the others, which end them as soon as they can be reached.
+    /// Regions that will apply it when they are reachable.
     pub pending: Vec<String>,
-    /// After this time no region answers for the sessions any more, whether it can be reached or not; `null` if there is
-    /// no such bound.
+    /// After this time no region serves the sessions, reachable or not. Null if there is no such bound.
     pub bound_ms: Option<u64>,
 }
 
-/// `POST /v1/sessions/ttl`: sets the idle deadline.
+/// A new idle deadline.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SetTtl {
-    /// The namespace's name.
+    /// Namespace name.
     #[serde(default = "default_namespace")]
     pub namespace: String,
-    /// The id.
+    /// Session id.
     pub id: String,
-    /// The time from now until the session expires, in ms.
+    /// Time from now until the session expires.
     pub ttl_ms: u64,
 }
 
-/// `POST /v1/sessions/list`.
+/// Filter and page of a session listing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ListSessions"))]
 pub struct List {
     /// The sessions to list.
     pub which: Which,
-    /// The maximum number of sessions; a page may have fewer.
+    /// Sessions per page, at most 1000. Default: 100.
     pub limit: Option<u64>,
-    /// Where to continue: `next` of the previous page.
+    /// `next` of the previous page.
     pub from: Option<Place>,
-    /// Whether to show session ids as they are, instead of keyed hashes.
+    /// Return session ids instead of keyed hashes.
     pub show_ids: bool,
-    /// Only the session that lists show as this keyed hash. Pages may be empty until it is found.
+    /// Only the session with this keyed hash. Pages may be empty until it is found.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub listed_as: Option<String>,
 }
 
-/// `POST /v1/sessions/count`, and the filter of a list.
+/// Selects sessions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "SessionFilter"))]
 pub struct Which {
-    /// The namespace's name.
+    /// Namespace name.
     pub namespace: String,
     /// Only sessions of this user.
     pub user: Option<String>,
-    /// Only sessions whose label of this name has this value.
+    /// Only sessions with this label.
+    #[cfg_attr(test, schemars(with = "Option<crate::openapi::Label>"))]
     pub label: Option<(String, String)>,
-    /// Only sessions that expire within this time unless they are used.
+    /// Only sessions that expire within this time unless used.
     pub expiring_within_ms: Option<u64>,
-    /// Only sessions whose id matches this glob pattern.
+    /// Only ids that match this glob. Requires the role `operator`.
     pub pattern: Option<String>,
 }
 
@@ -158,58 +168,64 @@ pub(super) fn default_namespace() -> String {
     DEFAULT_NAMESPACE_NAME.to_owned()
 }
 
-/// `POST /v1/sessions/prune`: ends sessions of this region that name no user, were saved once and never used again.
+/// Selects unused anonymous sessions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Prune {
-    /// The namespace's name.
+    /// Namespace name.
     #[serde(default = "default_namespace")]
     pub namespace: String,
-    /// Only those that began within this time.
+    /// Only sessions created within this time.
     pub begun_within_ms: u64,
-    /// Only those whose id matches this glob pattern.
+    /// Only ids that match this glob.
     pub pattern: Option<String>,
-    /// Whether they are only counted.
+    /// Count without deleting.
     #[serde(default)]
     pub dry_run: bool,
-    /// Where the last answer ended; `None` to start.
+    /// `next` of the previous response.
     pub from: Option<Place>,
 }
 
-/// The answer to [`Prune`], for a part of the sessions.
+/// The result for up to 1000 examined sessions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Pruned {
-    /// How many have ended, or would.
+    /// Sessions deleted, or that would be.
     pub sessions: u64,
-    /// How many of the others name a user.
+    /// Examined sessions that have a user.
     pub with_user: u64,
-    /// Where to go on; `None` at the end.
+    /// Null at the end.
     pub next: Option<Place>,
 }
 
-/// The answer to `count`.
+/// A session count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Counted {
-    /// How many sessions match.
+    /// Matching sessions.
     pub sessions: u64,
-    /// The size of their fields.
+    /// Total size of their fields.
     pub bytes: u64,
 }
 
-/// A page of a list.
+/// A page of sessions, without their fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "SessionPage"))]
 pub struct Page {
     /// The sessions of this page.
     pub sessions: Vec<Session>,
-    /// Where the next page starts; `None` after the last one.
+    /// Null on the last page.
     pub next: Option<Place>,
-    /// The only area whose sessions are listed, if the namespace is pinned.
+    /// The only area that is listed, if the namespace is pinned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "AreaOfNode"))]
     pub area: Option<AreaOfNode>,
 }
 
-/// A position in a list, to be passed back as `from`. Its content has a meaning for nodes only.
+/// An opaque position. Pass it back unchanged; `hash` needs 64-bit integer precision.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Cursor"))]
 pub struct Place {
     /// The shard.
     pub shard: u32,
@@ -224,38 +240,44 @@ pub struct Place {
 
 /// A session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Session {
-    /// Its id, or `#` and a keyed hash of it if ids are not shown.
+    /// Session id, or `#` and its keyed hash.
     pub id: String,
     /// `string`, `hash`, `set`, `sorted_set` or `list`.
+    #[cfg_attr(test, schemars(with = "crate::openapi::Kind"))]
     pub kind: String,
-    /// The user that it belongs to, if any.
+    /// Its user.
     pub user: Option<String>,
-    /// The labels that the application gave it.
+    /// Labels set by the application.
     pub labels: BTreeMap<String, String>,
     /// When it was created or last renamed.
+    #[cfg_attr(test, schemars(with = "crate::openapi::UnixMs"))]
     pub created_at: u64,
     /// When its last change was logged.
+    #[cfg_attr(test, schemars(with = "crate::openapi::UnixMs"))]
     pub written_at: u64,
     /// When it expires unless it is used.
+    #[cfg_attr(test, schemars(with = "crate::openapi::UnixMs"))]
     pub ends_at: u64,
-    /// The time from now until then.
+    /// Time until then.
     pub ttl_ms: u64,
-    /// When it expires even if it is used.
+    /// Its absolute deadline.
+    #[cfg_attr(test, schemars(with = "crate::openapi::UnixMs"))]
     pub ends_at_latest: u64,
-    /// How long it may stay unused; `None` if only the absolute deadline applies.
+    /// Null if only the absolute deadline applies.
     pub idle_timeout_ms: Option<u64>,
-    /// As `epoch.home_epoch.sequence`.
+    /// `epoch.home_epoch.sequence`.
     pub version: String,
-    /// Its home region, as far as the answering region knows. That region orders its writes, unless others have taken
-    /// over for it.
+    /// Its home region, as far as the answering region knows.
     pub home: String,
-    /// How many fields it has.
+    /// Number of fields.
     pub field_count: u64,
-    /// The total size of its fields.
+    /// Total size of its fields.
     pub bytes: u64,
-    /// The fields, if they were requested; the elements of a list by their places.
+    /// Only with `values`. List elements are keyed by index.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "BTreeMap<String, String>"))]
     pub fields: Option<BTreeMap<String, String>>,
 }
 

@@ -3,78 +3,85 @@
 use serde::{Deserialize, Serialize};
 use sojourn_core::region::{SlotMoves, WantedMove};
 
-/// A move of slots from one shard to another.
+/// A move of slots between shards.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SlotMove {
-    /// Its number. Moves are carried out one after the other, in this order.
+    /// Move number. Moves run one at a time, in this order.
     pub number: u64,
-    /// The number of the shard that has had the slots.
+    /// Source shard.
     pub from: u32,
-    /// The number of the shard that gets them.
+    /// Target shard.
     pub to: u32,
-    /// How many slots move.
+    /// Slots in the move.
     pub slots: u32,
-    /// How many of them have not moved yet.
+    /// Slots not yet moved.
     pub left: u32,
-    /// Whether the move was stopped: slots that have not moved yet stay in their shard.
+    /// Whether the move was stopped.
     pub stopped: bool,
-    /// Whether the move waits until no region of the world is failed over.
+    /// Whether the move is waiting until no region is failed over.
     #[serde(default)]
     pub waits: bool,
 }
 
-/// `POST /v1/slots/move`. `POST /v1/slots/plan` takes the same and only shows the result.
+/// A range of slots to move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct MoveSlots {
-    /// The number of the shard that has the slots.
+    /// Source shard.
     pub from: u32,
-    /// The number of the shard that gets them.
+    /// Target shard.
     pub to: u32,
-    /// The first slot of the range.
+    /// First slot.
     pub first: u16,
-    /// The last slot of the range.
+    /// Last slot, inclusive.
     pub last: u16,
 }
 
-/// The answer to `POST /v1/slots/move`.
+/// Identifies a slot move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "SlotMoveNumber"))]
 pub struct SlotsWanted {
-    /// The number of the move.
+    /// Move number.
     pub number: u64,
 }
 
-/// The answer to `POST /v1/slots/plan`: how many slots each shard has now, and would have after the move.
+/// Slot counts before and after.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SlotsPlan {
     /// By shard.
     pub shards: Vec<ShardSlots>,
 }
 
-/// How many slots a shard has.
+/// One shard's slot count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ShardSlots {
-    /// The shard's number.
+    /// Shard number.
     pub shard: u32,
-    /// How many it has now.
+    /// Slots now.
     pub now: u32,
-    /// How many it would have after all planned moves, including this one.
+    /// Slots after all planned moves, including this one.
     pub then: u32,
 }
 
-/// `POST /v1/slots/spread`. `POST /v1/slots/spread/plan` takes the same and only shows the result.
+/// A redistribution of all slots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SpreadSlots {
-    /// Over how many shards to distribute the slots.
+    /// Number of shards.
     pub over: u32,
 }
 
-/// `POST /v1/slots/stop`.
+/// The slot move to stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct StopSlots {
-    /// The number of the move.
+    /// Move number.
     pub number: u64,
 }
 

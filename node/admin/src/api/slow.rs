@@ -3,13 +3,15 @@
 use serde::{Deserialize, Serialize};
 use sojourn_gateway::slow_operations::SlowOperation;
 
-/// The answer to `GET /v1/slow`: what took long at the node that is asked.
+/// Slow operations at one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "SlowLog"))]
 pub struct SlowOperations {
-    /// The node.
+    /// Node name.
     pub node: String,
-    /// From which duration on an operation is noted; 0 if none is.
+    /// The threshold; 0 if the slow log is off.
     pub slow_after_ms: u64,
-    /// The latest ones, the newest first.
+    /// Newest first.
+    #[cfg_attr(test, schemars(with = "Vec<crate::openapi::SlowOperation>"))]
     pub operations: Vec<SlowOperation>,
 }

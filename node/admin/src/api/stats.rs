@@ -4,125 +4,147 @@ use serde::{Deserialize, Serialize};
 use sojourn_gateway::health::{CallerLoad, Troubles};
 use std::collections::BTreeMap;
 
-/// `GET /v1/stats`. Rates are those of the last ten seconds.
+/// Statistics of one region. Rates cover the last 10 s.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Stats {
-    /// The region.
+    /// Region name.
     pub region: String,
-    /// How many live sessions the region holds, copies from other regions included; `null` until all shards have answered
-    /// once.
+    /// Live sessions, including remote replicas. Null until every shard has reported once.
     pub sessions: Option<u64>,
-    /// The average size of a session; `null` without any.
+    /// Average session size.
     pub average_bytes: Option<u64>,
-    /// The same for each namespace that has sessions.
+    /// By name, for namespaces that have sessions.
     pub namespaces: BTreeMap<String, NamespaceStats>,
     /// How many sessions begin and end.
     pub turnover: TurnoverStats,
-    /// What clients asked of all nodes together.
+    /// All nodes together.
     pub all: NodeStats,
-    /// The names of nodes that do not tell what they do, so that `all` lacks it.
+    /// Nodes that did not report and are missing from `all`.
     pub silent: Vec<String>,
-    /// What clients asked of each node that tells it, by its name.
+    /// By node name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub nodes: BTreeMap<String, NodeStats>,
-    /// The clients that ask most.
+    /// The busiest clients.
+    #[cfg_attr(test, schemars(with = "Vec<crate::openapi::CallerLoad>"))]
     pub callers: Vec<CallerLoad>,
-    /// What has gone wrong for clients lately, by the names of the nodes at which something has.
+    /// Recent client errors, by node name.
+    #[cfg_attr(test, schemars(with = "BTreeMap<String, crate::openapi::Troubles>"))]
     pub troubles: BTreeMap<String, Troubles>,
-    /// How many requests a second get no answer.
+    /// Failed requests per second.
     pub failed_per_s: f64,
     /// What is usual here.
     pub usual: Usual,
 }
 
-/// What figures were on average in the last day; `null` while the answering node has not seen enough of it.
+/// Averages over the last day; null until the node has enough history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Baseline"))]
 pub struct Usual {
-    /// Sessions that were created a second.
+    /// Sessions created per second.
     pub created_per_s: Option<f64>,
-    /// The size of a session.
+    /// Session size.
     pub average_bytes: Option<f64>,
 }
 
-/// The sessions of one namespace.
+/// Statistics of a namespace.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct NamespaceStats {
-    /// How many.
+    /// Number of sessions.
     pub sessions: u64,
-    /// Their size together.
+    /// Their total size.
     pub bytes: u64,
-    /// Their average size, as that of all sessions.
+    /// Their average size.
     pub average_bytes: Option<u64>,
-    /// By how many they grow a second.
+    /// Growth in sessions per second.
     pub gained_per_s: u64,
-    /// How many requests for them come a second.
+    /// Request rate.
     pub requests_per_s: u64,
 }
 
-/// How many sessions begin and end each second, of those whose home is this region.
+/// Rates for the sessions whose home is this region.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Turnover"))]
 pub struct TurnoverStats {
-    /// Sessions that are created.
+    /// Sessions created.
     pub created_per_s: f64,
-    /// Sessions that a deadline ends.
+    /// Sessions expired.
     pub expired_per_s: f64,
-    /// Sessions that are destroyed.
+    /// Sessions deleted.
     pub destroyed_per_s: f64,
-    /// In how many shards this is counted: those that have told it.
+    /// Shards that reported.
     pub shards: u64,
-    /// How many shards the region has.
+    /// Shards in the region.
     pub shards_of: u64,
 }
 
-/// What clients asked of one node, or of several together.
+/// Client operations.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct NodeStats {
-    /// How many operations since the node started.
+    /// Operations since the node started.
     pub operations_total: u64,
     /// All reads together.
     pub reads: OperationStats,
     /// All writes together.
     pub writes: OperationStats,
-    /// Each kind of operation that was asked for.
+    /// By kind of operation.
     pub operations: BTreeMap<String, OperationStats>,
 }
 
-/// Operations of one kind.
+/// Counters since the node started, and recent latency.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct OperationStats {
-    /// How many succeeded since the node started.
+    /// Successful operations.
     pub ok: u64,
-    /// How many were refused.
+    /// Rejected operations.
     pub refused: u64,
-    /// How many the region could not answer.
+    /// Operations that the region could not serve.
     pub unavailable: u64,
-    /// How many a second.
+    /// Current rate.
     pub per_s: f64,
-    /// Half of those of the last minute took at most so long, in ms; `null` if there were none.
+    /// Median latency in the last minute; null without operations.
     pub p50_ms: Option<f64>,
-    /// The same for 99 of 100.
+    /// 99th percentile latency in the last minute.
     pub p99_ms: Option<f64>,
 }
 
-/// `GET /v1/stats/history?span=hour`, `day` or `month`: how it went.
+/// Time series.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct StatsHistory {
-    /// The time between two values, in ms.
+    /// Interval between values.
     pub step_ms: u64,
-    /// When the first value was taken, in ms since the Unix epoch.
+    /// Time of the first value.
+    #[cfg_attr(test, schemars(with = "crate::openapi::UnixMs"))]
     pub from: u64,
-    /// The values of each figure, one a step; `null` where nothing is known.
+    /// Values by series name; null where unknown.
     pub figures: BTreeMap<String, Series>,
-    /// Replication lag in ms, by source region. Empty for `month`.
+    /// Replication lag by source region, since this node started. Empty for `month`.
     #[serde(default)]
     pub lags_ms: BTreeMap<String, Series>,
-    /// The series of each node named in `&nodes=`, by node and series name. Empty for `month`.
+    /// For each requested node, since this node started: `requests_per_s`, `failed_per_s`, `p99_ms`, `busy_percent`, `memory_mib` and
+    /// `disk_percent`. Empty for `month`.
     #[serde(default)]
     pub nodes: BTreeMap<String, BTreeMap<String, Series>>,
 }
 
 /// One value per step; `None` where it is unknown.
 pub type Series = Vec<Option<f32>>;
+
+/// Selects the history to return.
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct HistoryQuery {
+    /// The period, with a value every 10 s, 2 min or 1 h.
+    #[cfg_attr(test, schemars(with = "crate::openapi::HistoryQuerySpan"))]
+    pub span: String,
+    /// Comma-separated names of this region's nodes whose series to include. Unknown names are ignored.
+    #[serde(default)]
+    pub nodes: String,
+}

@@ -3,77 +3,89 @@
 use super::{Conflict, session::default_namespace};
 use serde::{Deserialize, Serialize};
 
-/// `POST /v1/sessions/trace`. The id is a credential, so it is in the body and not in the URL.
+/// A session to trace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TraceSession {
-    /// The namespace's name.
+    /// Namespace name.
     #[serde(default = "default_namespace")]
     pub namespace: String,
-    /// The id.
+    /// Session id.
     pub id: String,
 }
 
-/// What all regions know of a session.
+/// What all regions know about a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SessionTrace {
-    /// What became of it, in a sentence.
+    /// What happened to it, in one sentence.
     pub answer: String,
-    /// What else matters, each in a sentence.
+    /// Further observations.
     pub notes: Vec<String>,
-    /// `#` and the keyed hash of its id, under which lists and the audit log have it.
+    /// `#` and the keyed hash of its id, as in listings and the audit log.
     pub session: String,
-    /// The user that it belongs to, or did.
+    /// Its current or last user.
     pub user: Option<String>,
-    /// `#` and the keyed hash of that user, under which the audit log has it.
+    /// `#` and the keyed hash of that user, as in the audit log.
     pub user_hash: Option<String>,
-    /// When it was created, as far as that is known.
+    /// When it was created, if known.
+    #[cfg_attr(test, schemars(with = "Option<crate::openapi::UnixMs>"))]
     pub created_at: Option<u64>,
-    /// What each region knows; the one that is asked comes first.
+    /// The answering region comes first.
     pub regions: Vec<TracedRegion>,
-    /// What the journal of conflicts has about it.
+    /// Its entries in the conflict log.
     pub conflicts: Vec<Conflict>,
-    /// The clock of the node that answers.
+    /// The answering node's clock.
+    #[cfg_attr(test, schemars(with = "crate::openapi::UnixMs"))]
     pub now: u64,
 }
 
-/// What a region knows of a session.
+/// One region's view of a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TracedRegion {
-    /// The region.
+    /// Region name.
     pub region: String,
-    /// Why it does not say anything.
+    /// Why the region did not report.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "String"))]
     pub error: Option<String>,
-    /// The shard that has the session, or would.
+    /// The shard that holds the session, or would.
     pub shard: Option<u32>,
-    /// How old the region's copies may be, if other regions order the session's writes.
+    /// Upper bound on replication lag, if another region is primary.
     pub copied_ms: Option<u64>,
     /// Each replica of that shard.
     pub replicas: Vec<TracedReplica>,
 }
 
-/// What a replica knows of a session.
+/// One replica's view of a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TracedReplica {
-    /// The node.
+    /// Node name.
     pub node: String,
     /// Whether it leads the shard.
     pub leads: bool,
-    /// `live`, `destroyed`, `expired`, or `unknown`; `silent` if the node does not answer.
+    /// `silent`: the node did not respond.
+    #[cfg_attr(test, schemars(with = "crate::openapi::TracedReplicaState"))]
     pub state: String,
-    /// As `epoch.home_epoch.sequence`.
+    /// `epoch.home_epoch.sequence`.
     pub version: Option<String>,
     /// The session's home region.
     pub home: Option<String>,
     /// When it was created or last renamed.
+    #[cfg_attr(test, schemars(with = "Option<crate::openapi::UnixMs>"))]
     pub created_at: Option<u64>,
     /// When its last change was logged.
+    #[cfg_attr(test, schemars(with = "Option<crate::openapi::UnixMs>"))]
     pub written_at: Option<u64>,
-    /// When it was last written or read, as far as this replica knows.
+    /// Its last read or write known to this replica.
+    #[cfg_attr(test, schemars(with = "Option<crate::openapi::UnixMs>"))]
     pub used_at: Option<u64>,
-    /// When it expires unless it is used; for one that has ended, when that was.
+    /// When it expires unless used, or when it ended.
+    #[cfg_attr(test, schemars(with = "Option<crate::openapi::UnixMs>"))]
     pub ends_at: Option<u64>,
-    /// How many entries of the shard's log the replica lacks.
+    /// Replication lag in log entries.
     pub behind_entries: Option<u64>,
 }

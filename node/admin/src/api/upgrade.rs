@@ -3,16 +3,17 @@
 use serde::{Deserialize, Serialize};
 use sojourn_cluster::region::moving::FENCED_MIGRATION_SINCE;
 
-/// `GET /v1/upgrade`.
+/// The state of a rolling upgrade.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Upgrade {
-    /// The newest format that the answering node knows.
+    /// Newest data format that the answering node supports.
     pub newest_format: u64,
-    /// Whether all regions write it already.
+    /// Whether all regions write that format.
     pub finalized: bool,
-    /// What keeps them from that, each a sentence; empty if `POST /v1/upgrade/finalize` would succeed.
+    /// What prevents finalizing; empty if nothing does.
     pub blocked_by: Vec<String>,
-    /// All regions that answer, that of the node first.
+    /// The regions that responded, the node's own first.
     pub regions: Vec<RegionUpgrade>,
 }
 
@@ -23,18 +24,20 @@ impl Upgrade {
     }
 }
 
-/// `POST /v1/upgrade/finalize`: has all regions write the newest format.
+/// An empty object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Empty"))]
 pub struct FinalizeUpgrade {}
 
-/// In which formats a region writes and could write.
+/// A region's data formats.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "RegionFormats"))]
 pub struct RegionUpgrade {
-    /// Its name.
+    /// Region name.
     pub region: String,
-    /// The format that it writes: builds that know it can take part, and open what is on its disks.
+    /// The format that it writes.
     pub written_format: u64,
-    /// The newest format that all of its nodes know; not counted are those that do not say.
+    /// The newest format that all its responding nodes support.
     pub known_format: u64,
 }

@@ -3,93 +3,107 @@
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// `POST /v1/login`.
+/// User name and password.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Login {
-    /// The user's name.
+    /// User name.
     pub user: String,
-    /// The password.
+    /// Password.
     pub password: String,
 }
 
-/// `GET /v1/me`: who asks.
+/// The authenticated caller.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Me {
-    /// The user's name; `null` for somebody on the node's own machine.
+    /// User name; null for a caller that is trusted without a login.
     pub user: Option<String>,
     /// `viewer`, `operator` or `admin`.
+    #[cfg_attr(test, schemars(with = "crate::openapi::Role"))]
     pub role: String,
 }
 
-/// `GET /v1/users`.
+/// All users.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Users"))]
 pub struct UserList {
-    /// All users, by name.
+    /// Ordered by name.
     pub users: Vec<User>,
 }
 
-/// A user. Secrets and their hashes are never answered.
+/// A user. Secrets and their hashes are never returned.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct User {
-    /// The name.
+    /// User name.
     pub user: String,
     /// `application`, `viewer`, `operator` or `admin`.
+    #[cfg_attr(test, schemars(with = "crate::openapi::Role"))]
     pub role: String,
-    /// `read` or `write` by namespace; `*` for all.
+    /// Access by namespace; `*` stands for all.
+    #[cfg_attr(test, schemars(with = "BTreeMap<String, crate::openapi::UserGrants>"))]
     pub grants: BTreeMap<String, String>,
-    /// How many passwords open the door: two while one is being replaced.
+    /// Number of valid passwords: two during rotation.
     pub passwords: usize,
-    /// Tokens, by name, with the time at which they end.
+    /// Expiry time by token name.
+    #[cfg_attr(test, schemars(with = "BTreeMap<String, crate::openapi::UnixMs>"))]
     pub tokens: BTreeMap<String, u64>,
-    /// The most requests a second that one node answers to the user; 0 for no limit.
+    /// Rate limit per node; 0 for none.
     pub requests_per_s_max: u32,
-    /// The most connections that the user has to one node at a time; 0 for no limit.
+    /// Connection limit per node; 0 for none.
     #[serde(default)]
     pub connections_max: u32,
 }
 
-/// `POST /v1/users`: creates a user. `PATCH /v1/users/{name}`: changes one; what is left out stays.
+/// A user to create or change. Omitted fields are unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SetUser {
-    /// The name; only where a user is created. Not `user`, which is whose sessions are meant elsewhere.
+    /// User name. Required on creation, ignored otherwise.
+    // Not `user`, which is whose sessions are meant elsewhere.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// The role.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "Option<crate::openapi::Role>"))]
     pub role: Option<String>,
-    /// `read`, `write` or `none` by namespace; others stay.
+    /// Access by namespace; `*` stands for all. Other grants are unchanged.
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "BTreeMap<String, crate::openapi::SetUserGrants>"))]
     pub grants: BTreeMap<String, String>,
-    /// The hash of a further password, as [`sojourn_cluster::api::user_secrets::hash_password`] makes it. The one before it
-    /// still works.
+    /// Adds a password; the previous one stays valid. Format: `argon2id$MEMORY_KIB$PASSES$SALT$HASH`, one lane, with salt and 32-byte hash
+    /// in hexadecimal. The CLI uses 19456 KiB and 2 passes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password_hash: Option<String>,
-    /// Whether passwords before the newest stop working.
+    /// Invalidate all passwords but the newest.
     #[serde(default)]
     pub drop_old_passwords: bool,
     /// A further token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<NewToken>,
-    /// The name of a token that stops working.
+    /// Name of a token to revoke.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drop_token: Option<String>,
-    /// The most requests a second that one node answers to the user; 0 for no limit.
+    /// Rate limit per node; 0 for none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requests_per_s_max: Option<u32>,
-    /// The most connections that the user has to one node at a time; 0 for no limit. Open ones stay.
+    /// Connection limit per node; 0 for none. Open connections are kept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connections_max: Option<u32>,
 }
 
-/// A token that is added to a user.
+/// A bearer token to add. The token is `sojourn_USER_RANDOM`, where RANDOM is 32 random bytes in hexadecimal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct NewToken {
-    /// Its name.
+    /// Token name.
     pub name: String,
-    /// Its hash, as [`sojourn_cluster::api::user_secrets::hash_token`] makes it.
+    /// `sha256$` and the token's SHA-256 in hexadecimal.
     pub hash: String,
-    /// When it stops working.
+    /// Expiry time.
+    #[cfg_attr(test, schemars(with = "crate::openapi::UnixMs"))]
     pub ends_at: u64,
 }

@@ -9,42 +9,43 @@ use sojourn_core::{
 };
 use std::collections::BTreeMap;
 
-/// `GET /v1/namespaces/{name}/where`.
+/// Where a namespace's sessions are stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ResidencyReport"))]
 pub struct Whereabouts {
-    /// The namespace's name.
+    /// Namespace name.
     pub namespace: String,
-    /// Whether its sessions are to stay in their area. They do once `stage` is `done`.
+    /// Whether data residency is set. It is in force once `stage` is `done`.
     pub stays: bool,
     /// How far the slowest region is with the latest change.
     pub stage: Stage,
-    /// The region of the answering node.
+    /// Region of the answering node.
     pub here: String,
-    /// Whether the leader of the control group answers. If not, this is what `here` has last heard.
+    /// False if the leader of the control group did not respond, so the report may be stale.
     pub is_current: bool,
-    /// How many of its sessions `here` has, by the area of their home, or by that region if it is in none. `None` if not all shards
-    /// answer in time.
+    /// Sessions in this region by the area of their home (or by home region if it has none). Null if a shard did not respond in time.
     pub held_here: Option<BTreeMap<String, u64>>,
-    /// The regions, by number.
+    /// Ordered by region id.
     pub regions: Vec<Keeper>,
-    /// What goes from one area to another, each in a sentence.
+    /// What still crosses area boundaries, as sentences.
     pub crosses: Vec<String>,
 }
 
-/// What a region keeps of a namespace.
+/// What one region stores of a namespace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "RegionHoldings"))]
 pub struct Keeper {
-    /// The region.
+    /// Region name.
     pub region: String,
     /// Its area.
     pub area: Option<String>,
-    /// How far it is with the latest change; `None` if it was forgotten.
+    /// Null for a forgotten region.
     pub stage: Option<Stage>,
-    /// The home regions whose sessions it may hold.
+    /// Home regions whose sessions it may store.
     pub may_hold: Vec<String>,
-    /// The regions that may take over the namespace's sessions if it is lost.
+    /// Regions that may take over the namespace's sessions from it.
     pub successors: Vec<String>,
-    /// What it keeps and why, in words.
+    /// What it stores and why, as text.
     pub keeps: String,
 }
 

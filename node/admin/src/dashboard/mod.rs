@@ -9,7 +9,6 @@ mod manual;
 mod page;
 mod patch;
 mod picture;
-mod rates;
 mod region_stats;
 mod ring;
 mod sources;

@@ -1,12 +1,10 @@
 //! Adds up what the nodes of a region do.
 
-use super::{
-    picture::{DiskUse, Load, MemoryUse, NodeUsage},
-    rates::RATE_OVER,
-};
+use super::picture::{DiskUse, Load, MemoryUse, NodeUsage};
 use crate::{
     SeenNode,
     api::stats::{NamespaceStats, NodeStats, OperationStats, Stats, TurnoverStats},
+    status::rates::RATE_OVER,
 };
 use serde::{Deserialize, Serialize};
 use sojourn_cluster::region::admin::activity::{NodeActivity, OperationActivity, ShardActivity};

@@ -2,13 +2,13 @@
 
 use super::{
     picture::{Load, MemoryUse, RegionLoad},
-    rates::Sample,
     region_stats::{CALLERS_TOLD, Told, shards},
     watcher::{Watcher, write},
 };
 use crate::{
     admin::{control, upgrade},
     api::Degrees,
+    status::rates::Sample,
 };
 use sojourn_cluster::{
     region::{

@@ -8,7 +8,6 @@ use super::{
     history::{History, STEP_MS, Unwritten, Values},
     patch::{difference, without_nulls},
     picture::{MemoryUse, Picture},
-    rates::Rates,
     region_stats::Activity,
     sources::Source,
 };
@@ -18,6 +17,7 @@ use crate::{
         Namespace, Status,
         stats::{Stats, StatsHistory, Usual},
     },
+    status::rates::Rates,
 };
 use axum::extract::ws::Utf8Bytes;
 use parking_lot::Mutex;

@@ -1,8 +1,11 @@
 //! The lines of several nodes, read page by page and put in the order of their times.
 
-use crate::cli::client::{Client, encoded};
+use crate::cli::client::Client;
 use anyhow::{Context, ensure};
-use sojourn_admin::api::audit::{AuditPage, Line, Wanted};
+use sojourn_admin::{
+    api::audit::{AuditPage, AuditQuery, Line},
+    operations,
+};
 use std::collections::VecDeque;
 
 /// A line of a node's log.
@@ -17,7 +20,7 @@ pub struct Found {
 /// The log of one node.
 pub struct Source {
     client: Client,
-    query: Wanted,
+    query: AuditQuery,
     /// Numbers mean something to the node that gave them only.
     node: Option<String>,
     found: VecDeque<Found>,
@@ -26,7 +29,7 @@ pub struct Source {
 
 impl Source {
     /// Lines that `query` selects.
-    pub fn new(client: Client, query: Wanted) -> Self {
+    pub fn new(client: Client, query: AuditQuery) -> Self {
         Self { client, query, node: None, found: VecDeque::new(), is_at_end: false }
     }
 
@@ -35,7 +38,7 @@ impl Source {
     /// # Errors
     /// The node does not answer any more, or in another way.
     pub async fn page(&mut self) -> anyhow::Result<Vec<Found>> {
-        let AuditPage { node, lines, last, more } = self.client.get(&path(&self.query)).await?;
+        let AuditPage { node, lines, last, more } = self.client.call(operations::list_audit_log(&self.query)).await?;
         let known = self.node.get_or_insert_with(|| node.clone());
         ensure!(*known == node, "{known} is no longer reachable: select another node with --node");
         self.query.after = Some(last);
@@ -68,29 +71,4 @@ pub async fn merge(sources: &mut [Source]) -> anyhow::Result<Option<Found>> {
     }
     let next = sources.iter_mut().filter_map(|source| Some((source.found.front()?.line.at, source)));
     Ok(next.min_by_key(|(at, _)| *at).and_then(|(_, source)| source.found.pop_front()))
-}
-
-fn path(query: &Wanted) -> String {
-    let Wanted { after, limit, who, action, since } = query;
-    let number = |number: &u64| number.to_string();
-    let given = [
-        ("after", after.as_ref().map(number)),
-        ("limit", limit.map(|limit| limit.to_string())),
-        ("who", who.as_deref().map(encoded)),
-        ("action", action.as_deref().map(encoded)),
-        ("since", since.as_ref().map(number)),
-    ];
-    let given = given.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", value?)));
-    format!("/v1/audit?{}", given.collect::<Vec<_>>().join("&"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_may_have_any_letters() {
-        let query = Wanted { after: Some(7), who: Some("amy & bob/ü".to_owned()), ..Wanted::default() };
-        assert_eq!(path(&query), "/v1/audit?after=7&who=amy%20%26%20bob%2F%C3%BC");
-    }
 }

@@ -9,7 +9,10 @@ use crate::cli::{
     rebalance,
 };
 use clap::Args;
-use sojourn_admin::api::{Done, Drain, Member, Move, Rebalance, Remove, Status, WhatIf};
+use sojourn_admin::{
+    api::{Drain, Member, Move, Rebalance, Remove, Status, WhatIf},
+    operations,
+};
 use sojourn_gateway::notation::about_bytes;
 use std::collections::BTreeSet;
 
@@ -50,17 +53,17 @@ pub async fn drain(client: &Client, args: DrainArgs) -> anyhow::Result<()> {
     let status = client.status().await?;
     let node = member(&status, &name).map_or(name, |member| member.node.clone());
     if undo {
-        let Done { .. } = client.post("/v1/members/drain", &Drain { node: node.clone(), draining: false }).await?;
+        client.call(operations::drain_node(&Drain { node: node.clone(), draining: false })).await?;
         return output::print(&format!("Drain cancelled: {node} accepts leaderships and replicas again\n"));
     }
     let what_if = WhatIf { drained: Some(node.clone()), ..WhatIf::default() };
-    let moves: Rebalance = client.post("/v1/rebalance/plan", &what_if).await?;
+    let moves = client.call(operations::plan_rebalance(&what_if)).await?;
     let foreseen = foreseen(&node, &moves, &status);
     if plan.dry_run {
         return plan.print(&moves, |moves| format!("{foreseen}\n{}", rebalance::page(moves)));
     }
     consent.ask(&foreseen)?;
-    let Done { .. } = client.post("/v1/members/drain", &Drain { node: node.clone(), draining: true }).await?;
+    client.call(operations::drain_node(&Drain { node: node.clone(), draining: true })).await?;
     output::print(&format!("Draining {node}; `sojourn cluster members --watch` shows what is left\n"))?;
     let kept = kept(&node, &moves);
     let all = member(&status, &node).map_or(0, |member| left(member, &kept));
@@ -78,10 +81,10 @@ pub async fn remove(client: &Client, RemoveArgs { name, force, consent }: Remove
     // Without force, a node that still votes is refused anyway.
     if member(&status, &name).is_some_and(|member| force || member.votes_in.is_empty()) {
         let what_if = WhatIf { removed: Some(name.clone()), ..WhatIf::default() };
-        let moves = client.post("/v1/rebalance/plan", &what_if).await;
+        let moves = client.call(operations::plan_rebalance(&what_if)).await;
         consent.ask(&or_why_not(moves.map(|moves| foreseen_without(&name, &moves)))?)?;
     }
-    let Done { .. } = client.post("/v1/members/remove", &Remove { node: name.clone(), force }).await?;
+    client.call(operations::remove_node(&Remove { node: name.clone(), force })).await?;
     output::print(&format!("{name} was removed; its node id will not be reused\n"))
 }
 

@@ -7,7 +7,10 @@ use crate::{
 };
 use anyhow::bail;
 use clap::Args;
-use sojourn_admin::api::{Done, Member, Regions, Replica, SetStopIntent, Status, StopIntent, Voter};
+use sojourn_admin::{
+    api::{Member, Regions, Replica, SetStopIntent, Status, StopIntent, Voter},
+    operations,
+};
 use sojourn_consensus::raft::{BEHIND_ENTRIES_MAX, SILENT_MS_MAX};
 use std::time::{Duration, Instant, SystemTime};
 use tokio::time::sleep;
@@ -81,7 +84,7 @@ pub async fn run(client: &Client, OkToStopArgs { wait, then, unless_all_wait }: 
 
 /// The region's status, and why the node is needed.
 async fn check(client: &Client, takes_turns: bool) -> anyhow::Result<(Status, Option<String>)> {
-    let (status, world): (Status, Regions) = (client.status().await?, client.get("/v1/regions").await?);
+    let (status, world): (Status, Regions) = (client.status().await?, client.call(operations::get_regions()).await?);
     let now = SystemTime::UNIX_EPOCH.elapsed()?.as_secs();
     let need = need_of_region(&status).or_else(|| need_of_world(&status, &world, takes_turns.then_some(now)));
     Ok((status, need))
@@ -90,7 +93,7 @@ async fn check(client: &Client, takes_turns: bool) -> anyhow::Result<(Status, Op
 /// A failure is no reason to stop early: the node may be of an earlier version, or the user only a viewer.
 async fn announce(client: &Client, intent: StopIntent, ttl: Duration) {
     let request = SetStopIntent { intent, ttl_ms: sojourn_storage::env::millis(ttl) };
-    let announced = client.post::<Done>("/v1/stop-intent", &request).await;
+    let announced = client.call(operations::set_stop_intent(&request)).await;
     if let (Err(error), StopIntent::Reserved) = (announced, intent) {
         output::say(&format!(
             "Warning: cannot reserve the stop, so stop no other node now: {}\n",

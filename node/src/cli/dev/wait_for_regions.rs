@@ -3,7 +3,7 @@
 use super::plan::Plan;
 use crate::cli::client::Client;
 use futures::future::join_all;
-use sojourn_admin::api::{Regions, Upgrade};
+use sojourn_admin::{api::Regions, operations};
 use sojourn_core::control::NOMINEES_MAX;
 use std::time::Duration;
 
@@ -24,8 +24,8 @@ pub async fn met(plan: &Plan) -> bool {
     let nodes = plan.nodes.len() / plan.regions.len();
     let asked = async {
         loop {
-            let told = join_all(clients.iter().map(|client| client.get::<Regions>("/v1/regions"))).await;
-            let upgrade = clients[0].get::<Upgrade>("/v1/upgrade").await;
+            let told = join_all(clients.iter().map(|client| client.call(operations::get_regions()))).await;
+            let upgrade = clients[0].call(operations::get_upgrade()).await;
             // Data of an earlier release keeps one voter per region until the upgrade is finalized.
             let voters = if upgrade.is_ok_and(|upgrade| !upgrade.finalized) { 1 } else { nodes.min(NOMINEES_MAX) };
             if told.iter().all(|told| told.as_ref().is_ok_and(|told| agrees(told, plan.regions.len(), voters))) {

@@ -13,8 +13,9 @@ use anyhow::Context;
 use futures::future::join_all;
 use serde::de::DeserializeOwned;
 use sojourn_admin::{
-    Seen, SeenNode, SeenRegion,
-    api::{Member, MigrationList, Namespaces, Rebalance, RegionStatus, Regions, Status, Upgrade, stats::Stats},
+    Call, Seen, SeenNode, SeenRegion,
+    api::{Member, RegionStatus, Status},
+    operations,
 };
 use sojourn_gateway::health::Figures;
 use std::{collections::BTreeSet, path::Path, time::Duration};
@@ -80,7 +81,7 @@ struct Asking<'a> {
 impl Asking<'_> {
     /// Adds the regions of the nodes at these addresses. Returns the addresses that told none, with the reasons.
     async fn look_at(&self, addresses: Vec<String>, seen: &mut Seen) -> Vec<(String, String)> {
-        let asked = addresses.iter().map(async |address| self.ask::<Status>(address, "/v1/status").await);
+        let asked = addresses.iter().map(async |address| self.ask(address, operations::get_status()).await);
         let answers = join_all(asked).await;
         let (mut found, mut failed) = (Vec::<(String, Status)>::new(), Vec::new());
         for (status, address) in answers.into_iter().zip(addresses) {
@@ -107,12 +108,12 @@ impl Asking<'_> {
     /// What a node says beyond the status of its region, with notes on what it does not say.
     async fn region(&self, asked: String, status: Status) -> (SeenRegion, Vec<String>) {
         let (world, upgrade, migrations, namespaces, rebalance, stats) = tokio::join!(
-            self.ask::<Regions>(&asked, "/v1/regions"),
-            self.ask::<Upgrade>(&asked, "/v1/upgrade"),
-            self.ask::<MigrationList>(&asked, "/v1/migrations"),
-            self.ask::<Namespaces>(&asked, "/v1/namespaces"),
-            self.ask::<Rebalance>(&asked, "/v1/rebalance"),
-            self.ask::<Stats>(&asked, "/v1/stats"),
+            self.ask(&asked, operations::get_regions()),
+            self.ask(&asked, operations::get_upgrade()),
+            self.ask(&asked, operations::list_migrations()),
+            self.ask(&asked, operations::list_namespaces()),
+            self.ask(&asked, operations::get_rebalance()),
+            self.ask(&asked, operations::get_stats()),
         );
         let (mut unseen, name) = (Vec::new(), status.region.clone());
         let mut note = |what: &str, error: anyhow::Error| {
@@ -135,16 +136,18 @@ impl Asking<'_> {
         (region, unseen)
     }
 
-    async fn ask<T: DeserializeOwned>(&self, address: &str, path: &str) -> anyhow::Result<T> {
-        self.in_time(address, self.client.at(address).get(path)).await
+    async fn ask<T: DeserializeOwned>(&self, address: &str, call: Call<T>) -> anyhow::Result<T> {
+        self.in_time(address, self.client.at(address).call(call)).await
     }
 
     async fn figures(&self, address: &str) -> anyhow::Result<Figures> {
         let told = async {
-            let told = self.client.at(address).text("/metrics").await;
+            let told = self.client.at(address).text(operations::get_metrics()).await;
             // On a node's own machine nobody needs TLS to ask that node. The others want it, but no login for their figures.
             match (&self.secured, told) {
-                (Some(secured), Err(refused)) => secured.at(address).text("/metrics").await.map_err(|_| refused),
+                (Some(secured), Err(refused)) => {
+                    secured.at(address).text(operations::get_metrics()).await.map_err(|_| refused)
+                }
                 (_, told) => told,
             }
         };

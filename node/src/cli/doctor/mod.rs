@@ -4,7 +4,6 @@
 //! result to people, scripts and monitoring systems.
 
 pub mod gather;
-pub mod rates;
 mod report;
 
 pub use report::problems;

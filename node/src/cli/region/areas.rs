@@ -8,7 +8,10 @@ use crate::cli::{
     watch::Shown,
 };
 use clap::{Args, Subcommand};
-use sojourn_admin::api::{Areas, Done, Regions, SetAreas, Stage};
+use sojourn_admin::{
+    api::{Areas, Regions, SetAreas, Stage},
+    operations,
+};
 use std::collections::BTreeMap;
 
 /// The arguments of `areas`.
@@ -51,31 +54,29 @@ fn area(text: &str) -> Result<(String, Vec<String>), String> {
 /// What went wrong, and what to do about it.
 pub async fn run(client: &Client, AreasArgs { shown, act }: AreasArgs) -> anyhow::Result<()> {
     match act {
-        None => shown.run(client, async |client: &Client| client.get(PATH).await, page).await,
+        None => shown.run(client, async |client: &Client| client.call(operations::get_areas()).await, page).await,
         Some(Act::Clear) => {
-            let Done { .. } = client.post(PATH, &SetAreas { areas: BTreeMap::new(), leave_area: false }).await?;
+            client.call(operations::set_areas(&SetAreas { areas: BTreeMap::new(), leave_area: false })).await?;
             output::print("All areas were removed.\n")
         }
         Some(Act::Set { areas: given, leave_area, consent, wait }) => {
             let mut areas = BTreeMap::<_, Vec<_>>::new();
             given.into_iter().for_each(|(area, regions)| areas.entry(area).or_default().extend(regions));
             let wanted = SetAreas { areas, leave_area };
-            let now: anyhow::Result<Areas> = client.get(PATH).await;
+            let now = client.call(operations::get_areas()).await;
             let is_idle = now.as_ref().is_ok_and(|now| now.staying.is_empty());
             if !is_idle {
                 consent.ask(&or_why_not(now.map(|now| foreseen(&now, &wanted)))?)?;
             }
-            let Done { .. } = client.post(PATH, &wanted).await?;
+            client.call(operations::set_areas(&wanted)).await?;
             if is_idle {
-                return output::print(&page(&client.get(PATH).await?));
+                return output::print(&page(&client.call(operations::get_areas()).await?));
             }
             let done = "The areas are set, and each region now stores only the sessions that it is allowed to.";
             wait.run(client, |status| is_named(status, &wanted), done).await
         }
     }
 }
-
-const PATH: &str = "/v1/regions/areas";
 
 fn is_named(status: &Regions, wanted: &SetAreas) -> bool {
     let mut members = status.regions.iter().filter(|region| region.phase != "forgotten");

@@ -6,7 +6,10 @@ use crate::cli::{
     session::warn_of_other_areas,
 };
 use clap::Args;
-use sojourn_admin::api::{Conflict, Conflicts, ListConflicts};
+use sojourn_admin::{
+    api::{Conflict, Conflicts, ListConflicts},
+    operations,
+};
 use sojourn_gateway::notation::about;
 
 /// Selects the entries, and how they are shown.
@@ -88,7 +91,7 @@ async fn pages(
 ) -> anyhow::Result<()> {
     loop {
         list.limit = Some(left);
-        let page: Conflicts = client.post("/v1/regions/conflicts", &list).await?;
+        let page = client.call(operations::list_conflicts(&list)).await?;
         (left, list.from) = (left.saturating_sub(page.conflicts.len() as u64), page.next);
         take(page)?;
         if left == 0 || list.from.is_none() {

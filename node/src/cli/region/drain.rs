@@ -7,7 +7,10 @@ use crate::cli::{
     output,
 };
 use clap::Args;
-use sojourn_admin::api::{Done, DrainRegion, DrainWhatIf, Draining, Goes, Regions, Stays};
+use sojourn_admin::{
+    api::{DrainRegion, Draining, Goes, RegionName, Regions, Stays},
+    operations,
+};
 
 /// The arguments of `drain`.
 #[derive(Debug, Args)]
@@ -33,24 +36,26 @@ pub async fn run(client: &Client, args: DrainArgs) -> anyhow::Result<()> {
     let DrainArgs { name, undo, plan, consent, follow } = args;
     let wanted = DrainRegion { region: name.clone(), draining: !undo };
     if undo {
-        let Done { .. } = client.post("/v1/regions/drain", &wanted).await?;
+        client.call(operations::drain_region(&wanted)).await?;
         return output::print(&format!(
             "Drain cancelled: {name} keeps its remaining sessions and accepts new ones again\n"
         ));
     }
-    let what_if = DrainWhatIf { region: name.clone() };
-    let homes: anyhow::Result<Draining> = client.post("/v1/regions/drain/plan", &what_if).await;
+    let what_if = RegionName { region: name.clone() };
+    let homes = client.call(operations::plan_region_drain(&what_if)).await;
     if plan.dry_run {
         return plan.print(&homes?, |homes| foreseen(&name, homes));
     }
     let all = homes.as_ref().map_or(0, moving);
     let text = or_why_not(homes.map(|homes| foreseen(&name, &homes)))?;
     consent.ask(&format!("{text}New sessions will get other home regions. No user is logged out.\n"))?;
-    let Done { .. } = client.post("/v1/regions/drain", &wanted).await?;
+    client.call(operations::drain_region(&wanted)).await?;
     output::print(&format!(
         "Draining {name}: its sessions are moving to other regions; `sojourn region status` shows how many are left\n"
     ))?;
-    follow.run(client, async |client: &Client| Ok(progress(&client.get("/v1/regions").await?, &name, all))).await
+    follow
+        .run(client, async |client: &Client| Ok(progress(&client.call(operations::get_regions()).await?, &name, all)))
+        .await
 }
 
 /// How many sessions can move.

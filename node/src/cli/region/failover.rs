@@ -7,8 +7,9 @@ use crate::cli::{
     output,
 };
 use clap::Args;
-use sojourn_admin::api::{
-    Done, FailBack, FailOver, FailOverPlan, FailOverWhatIf, ForgetRegion, HandedOver, RegionStatus, Regions,
+use sojourn_admin::{
+    api::{Done, FailBack, FailBackCondition, FailOver, FailOverPlan, HandedOver, RegionName, RegionStatus, Regions},
+    operations,
 };
 use sojourn_gateway::notation::about;
 use std::time::Duration;
@@ -61,19 +62,21 @@ pub struct ForgetArgs {
 /// What went wrong, and what to do about it.
 pub async fn fail_over(client: &Client, args: FailOverArgs) -> anyhow::Result<()> {
     let FailOverArgs { name, force, plan, consent, follow } = args;
-    let what_if = FailOverWhatIf { region: name.clone() };
-    let planned: anyhow::Result<FailOverPlan> = client.post("/v1/regions/failover/plan", &what_if).await;
+    let what_if = RegionName { region: name.clone() };
+    let planned = client.call(operations::plan_failover(&what_if)).await;
     if plan.dry_run {
         return plan.print(&planned?, |planned| foreseen(&name, force, planned));
     }
     let mut text = or_why_not(planned.map(|planned| foreseen(&name, force, &planned)))?;
-    if force && let Some(warning) = warning(&client.get("/v1/regions").await?) {
+    if force && let Some(warning) = warning(&client.call(operations::get_regions()).await?) {
         text.push_str(&warning);
     }
     consent.ask(&text)?;
-    let Done { .. } = client.post("/v1/regions/failover", &FailOver { region: name.clone(), force }).await?;
+    client.call(operations::fail_over(&FailOver { region: name.clone(), force })).await?;
     output::print(&format!("Failover of {name} started; `sojourn region status --watch` shows the new primary\n"))?;
-    follow.run(client, async |client: &Client| Ok(handover(&client.get("/v1/regions").await?, &name))).await
+    follow
+        .run(client, async |client: &Client| Ok(handover(&client.call(operations::get_regions()).await?, &name)))
+        .await
 }
 
 /// Gives a region its own sessions back.
@@ -90,21 +93,24 @@ pub async fn fail_back(client: &Client, args: FailBackArgs) -> anyhow::Result<()
     let Done { .. } = if follow.waits() && !force {
         fail_back_when_caught_up(client, &request).await?
     } else {
-        client.post("/v1/regions/failback", &request).await?
+        client.call(operations::fail_back(&FailBackCondition { if_caught_up: false }, &request)).await?
     };
     output::print(&format!("Failback of {name} started; `sojourn region status --watch` shows the progress\n"))?;
-    follow.run(client, async |client: &Client| Ok(handover(&client.get("/v1/regions").await?, &name))).await
+    follow
+        .run(client, async |client: &Client| Ok(handover(&client.call(operations::get_regions()).await?, &name)))
+        .await
 }
 
 /// Repeats the request while the region reconciles or lags. Its acting primary serves its sessions meanwhile.
 async fn fail_back_when_caught_up(client: &Client, request: &FailBack) -> anyhow::Result<Done> {
     let mut last_reason = String::new();
     loop {
-        let refused = match client.post("/v1/regions/failback?if_caught_up=true", request).await {
+        let refused = match client.call(operations::fail_back(&FailBackCondition { if_caught_up: true }, request)).await
+        {
             Err(error) if error.downcast_ref().is_some_and(Refused::is_conflict) => error,
             answer => return answer,
         };
-        let status: Regions = client.get("/v1/regions").await?;
+        let status = client.call(operations::get_regions()).await?;
         if !status.regions.iter().any(|region| region.region == request.region && region.phase == "returning") {
             return Err(refused);
         }
@@ -123,9 +129,9 @@ async fn fail_back_when_caught_up(client: &Client, request: &FailBack) -> anyhow
 /// The region is not gone, or somebody who was asked says no.
 pub async fn forget(client: &Client, ForgetArgs { name, consent }: ForgetArgs) -> anyhow::Result<()> {
     let mut foreseen = format!("{name} can never rejoin with its data, and its unreplicated writes will be lost.\n");
-    foreseen += &or_why_not(client.get("/v1/regions").await.map(|status| lost_with(&status, &name)))?;
+    foreseen += &or_why_not(client.call(operations::get_regions()).await.map(|status| lost_with(&status, &name)))?;
     consent.ask_for_name(&name, &foreseen)?;
-    let Done { .. } = client.post("/v1/regions/forget", &ForgetRegion { region: name.clone() }).await?;
+    client.call(operations::forget_region(&RegionName { region: name.clone() })).await?;
     output::print(&format!(
         "{name} was removed from the cluster. Delete it from `world.regions` on every node at the next configuration \
          change.\n"

@@ -7,7 +7,10 @@ use crate::cli::{
 };
 use anyhow::ensure;
 use clap::Args;
-use sojourn_admin::api::{Done, LossPolicy, Regions};
+use sojourn_admin::{
+    api::{LossPolicy, Regions},
+    operations,
+};
 use sojourn_gateway::notation::{parse_duration, show_duration};
 
 /// The arguments of `policy`.
@@ -42,9 +45,9 @@ pub async fn run(client: &Client, args: PolicyArgs) -> anyhow::Result<()> {
         "nothing to change\n  pass --failover automatic or operator, --lease DURATION, or --tombstones COUNT"
     );
     let policy = LossPolicy { failover, lease_ms: lease, tombstones_max: tombstones };
-    let now: anyhow::Result<Regions> = client.get("/v1/regions").await;
+    let now = client.call(operations::get_regions()).await;
     consent.ask(&or_why_not(now.map(|now| foreseen(&now, &policy)))?)?;
-    let Done { .. } = client.post("/v1/regions/policy", &policy).await?;
+    client.call(operations::set_failover_policy(&policy)).await?;
     output::print("Policy changed; `sojourn region status` shows it\n")
 }
 

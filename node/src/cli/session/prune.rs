@@ -7,7 +7,10 @@ use crate::cli::{
     output::{self, counted},
 };
 use clap::Args;
-use sojourn_admin::api::{Prune, Pruned};
+use sojourn_admin::{
+    api::{Prune, Pruned},
+    operations,
+};
 use sojourn_gateway::notation::show_duration;
 
 #[derive(Debug, Args)]
@@ -55,7 +58,7 @@ pub async fn run(client: &Client, namespace: String, args: PruneArgs) -> anyhow:
 async fn all(client: &Client, mut prune: Prune) -> anyhow::Result<Pruned> {
     let mut sum = Pruned::default();
     loop {
-        let Pruned { sessions, with_user, next } = client.post("/v1/sessions/prune", &prune).await?;
+        let Pruned { sessions, with_user, next } = client.call(operations::prune_sessions(&prune)).await?;
         sum = Pruned { sessions: sum.sessions + sessions, with_user: sum.with_user + with_user, next };
         prune.from = next;
         if next.is_none() {

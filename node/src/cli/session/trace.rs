@@ -6,9 +6,12 @@ use crate::cli::{
     output::{self, Format, or_dash, table},
 };
 use serde::Serialize;
-use sojourn_admin::api::{
-    Conflict, SessionTrace, TraceSession, TracedRegion, TracedReplica,
-    audit::{Line, Outcome},
+use sojourn_admin::{
+    api::{
+        Conflict, SessionTrace, TraceSession, TracedRegion, TracedReplica,
+        audit::{Line, Outcome},
+    },
+    operations,
 };
 use sojourn_gateway::notation::about;
 
@@ -26,8 +29,7 @@ struct Known<'a> {
 /// # Errors
 /// The node that is asked does not answer, or there is no such namespace.
 pub async fn run(client: &Client, namespace: String, id: String, format: Format) -> anyhow::Result<()> {
-    let trace: SessionTrace =
-        client.post("/v1/sessions/trace", &TraceSession { namespace: namespace.clone(), id }).await?;
+    let trace = client.call(operations::trace_session(&TraceSession { namespace: namespace.clone(), id })).await?;
     let mut found = match (about_sessions(client, trace.created_at).await, format) {
         (Err(error), Format::Table) => {
             return output::print(&format!("{}\nThe audit log cannot be read: {error:#}\n", page(&trace)));

@@ -14,7 +14,10 @@ use crate::cli::{
     output::{self, counted},
 };
 use clap::{Args, Subcommand};
-use sojourn_admin::api::{AreaOfNode, BackupHead, ListRevocations, Revocations};
+use sojourn_admin::{
+    api::{AreaOfNode, BackupHead, ListRevocations, Revocations},
+    operations,
+};
 use sojourn_gateway::notation::{about, about_bytes};
 use std::path::{Path, PathBuf};
 
@@ -76,7 +79,7 @@ async fn back_up(
     area: Option<String>,
     quiet: QuietArgs,
 ) -> anyhow::Result<()> {
-    let head: BackupHead = client.get("/v1/backup").await?;
+    let head = client.call(operations::get_backup_header()).await?;
     if let Some(mismatch) = area.as_ref().and_then(|wanted| AreaOfNode::mismatch(head.area.as_ref(), wanted)) {
         anyhow::bail!("{mismatch}");
     }
@@ -112,7 +115,7 @@ async fn back_up(
     // Read last, so that they end the sessions that were read before their users were revoked.
     let mut request = Some(ListRevocations::default());
     while let Some(asked) = request {
-        let page: Revocations = repeated(async || client.post("/v1/revocations/list", &asked).await).await?;
+        let page: Revocations = repeated(async || client.call(operations::list_revocations(&asked)).await).await?;
         if !page.revocations.is_empty() {
             archive.write(&Block::Revocations(page.revocations))?;
         }

@@ -24,9 +24,11 @@ use super::{
     output,
 };
 use futures::{StreamExt, TryStreamExt, stream};
-use sojourn_admin::api::{
-    AreaOfNode, Counted, ExportSessions, ExportedSessions, ImportSessions, Imported, MigrationList, PortableSession,
-    Which,
+use sojourn_admin::{
+    api::{
+        AreaOfNode, ExportSessions, ExportedSessions, ImportSessions, Imported, MigrationList, PortableSession, Which,
+    },
+    operations,
 };
 use std::time::{Duration, Instant};
 
@@ -72,7 +74,7 @@ fn tell_of_areas(namespaces: &str, AreaOfNode { name, others }: &AreaOfNode, com
 /// Says so, however quiet the command is, if sessions of these namespaces are in a store that they move from, and not here.
 async fn tell_of_moves(client: &Client, is_meant: impl Fn(&str) -> bool) {
     // Who may export need not be allowed to see migrations.
-    let Ok(MigrationList { migrations }) = client.get("/v1/migrations").await else { return };
+    let Ok(MigrationList { migrations }) = client.call(operations::list_migrations()).await else { return };
     for status in migrations.iter().filter(|status| is_meant(&status.namespace) && !status.is_all_here()) {
         let (name, phase, url) =
             (&status.namespace, status.current_phase, status.store.get("url").map_or("", String::as_str));
@@ -104,7 +106,7 @@ async fn repeated<T>(ask: impl AsyncFn() -> anyhow::Result<T>) -> anyhow::Result
 /// How many sessions a namespace has. Also checks that there is such a namespace.
 async fn count(client: &Client, namespace: &str) -> anyhow::Result<u64> {
     let which = Which { namespace: namespace.to_owned(), ..Which::default() };
-    Ok(client.post::<Counted>("/v1/sessions/count", &which).await?.sessions)
+    Ok(client.call(operations::count_sessions(&which)).await?.sessions)
 }
 
 /// Hands over all sessions of a namespace, page by page, with `sealed` as they are stored. The node has to be in `area`, if one is
@@ -119,7 +121,7 @@ async fn export_all(
     let mut staying = None;
     loop {
         let ExportedSessions { mut sessions, next, area } =
-            repeated(async || client.post("/v1/sessions/export", &request).await).await?;
+            repeated(async || client.call(operations::export_sessions(&request)).await).await?;
         sessions.iter_mut().for_each(|session| session.area = area.as_ref().map(|area| area.name.clone()));
         staying = area.or(staying);
         take(sessions)?;
@@ -133,7 +135,7 @@ async fn export_all(
 /// Says at once what would not pass by itself, such as an upgrade that has not ended. Returns the area of the node.
 async fn check_importing(client: &Client) -> anyhow::Result<Option<AreaOfNode>> {
     let nothing = ImportSessions { namespace: "default".to_owned(), ..ImportSessions::default() };
-    Ok(client.post::<Imported>("/v1/sessions/import", &nothing).await?.area)
+    Ok(client.call(operations::import_sessions(&nothing)).await?.area)
 }
 
 /// Writes pages of sessions, `at_once` at a time, and hands over what became of each, in order, with what belongs to it.
@@ -147,7 +149,7 @@ async fn import_all<T>(
         let (request, about) = page?;
         let imported = match request.sessions.is_empty() {
             true => Imported::default(),
-            false => repeated(async || client.post("/v1/sessions/import", &request).await).await?,
+            false => repeated(async || client.call(operations::import_sessions(&request)).await).await?,
         };
         anyhow::Ok((about, imported))
     });

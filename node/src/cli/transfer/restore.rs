@@ -14,8 +14,9 @@ use crate::cli::{
 };
 use anyhow::{Context, bail, ensure};
 use clap::Args;
-use sojourn_admin::api::{
-    AreaOfNode, BackupHead, Change, Create, Created, ImportSessions, Namespace, Namespaces, PortableSession, Text,
+use sojourn_admin::{
+    api::{AreaOfNode, BackupHead, Change, Create, ImportSessions, Namespace, Namespaces, PortableSession, Text},
+    operations,
 };
 use sojourn_core::policy::{Consistency, Policy};
 use sojourn_gateway::notation::{SETTINGS, Setting};
@@ -192,7 +193,7 @@ const CONSISTENCY: &str = "consistency";
 
 /// Creates the namespaces that this world lacks. Returns the names of those that keep other settings than the backup's.
 async fn create_missing(client: &Client, namespaces: Vec<Create>) -> anyhow::Result<Vec<String>> {
-    let Namespaces { namespaces: known } = client.get("/v1/namespaces").await?;
+    let Namespaces { namespaces: known } = client.call(operations::list_namespaces()).await?;
     let mut kept = Vec::new();
     for mut wanted in namespaces {
         let name = wanted.namespace.clone();
@@ -202,7 +203,7 @@ async fn create_missing(client: &Client, namespaces: Vec<Create>) -> anyhow::Res
         }
         match known.iter().find(|known| known.namespace == name) {
             None => {
-                let created = client.post::<Created>("/v1/namespaces", &wanted).await;
+                let created = client.call(operations::create_namespace(&wanted)).await;
                 created.with_context(|| {
                     format!(
                         "cannot create namespace {name} with the backup's settings; create it with other settings, \
@@ -212,9 +213,7 @@ async fn create_missing(client: &Client, namespaces: Vec<Create>) -> anyhow::Res
             }
             Some(known) if is_untouched(known) => {
                 let Create { settings, password_hash, .. } = wanted;
-                client
-                    .patch::<Namespace>(&format!("/v1/namespaces/{name}"), &Change { settings, password_hash })
-                    .await?;
+                client.call(operations::change_namespace(&name, &Change { settings, password_hash })).await?;
             }
             Some(known) if differs(known, &wanted) => kept.push(name),
             Some(_same) => {}

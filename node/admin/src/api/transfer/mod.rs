@@ -12,32 +12,34 @@ use super::{namespace::Create, session::default_namespace};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// `POST /v1/sessions/export`: some sessions with their contents.
+/// A page to export.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ExportSessions {
-    /// The namespace's name.
+    /// Namespace name.
     #[serde(default = "default_namespace")]
     pub namespace: String,
-    /// The maximum number of sessions; a page may have fewer, or none.
+    /// Sessions per page, at most 1000. Default: 1000.
     pub limit: Option<u64>,
-    /// Where to continue: `next` of the previous page, which is valid on every node.
+    /// `next` of the previous page. It is valid on every node.
     pub from: Option<u64>,
-    /// Whether values come as they are stored, so that nobody can read encrypted ones without their keys.
+    /// Return values as stored, so that encrypted ones stay encrypted.
     // Left out if it is false, so that nodes of earlier versions understand the request.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sealed: bool,
-    /// The area that the node has to be in.
+    /// Fail unless the node is in this area.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub area: Option<String>,
 }
 
-/// The area of the node that answers. Of sessions that stay, it has only those of this one.
+/// The area of the answering node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "NodeArea"))]
 pub struct AreaOfNode {
-    /// Its name; that of the region if this is in none.
+    /// Area name, or the region's name if it is in no area.
     pub name: String,
-    /// The other areas, with the names of their regions.
+    /// Region names of the other areas.
     pub others: BTreeMap<String, Vec<String>>,
 }
 
@@ -64,87 +66,96 @@ impl AreaOfNode {
     }
 }
 
-/// A page of an export.
+/// A page of an export: about 1 MiB at most, or one larger session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ExportPage"))]
 pub struct ExportedSessions {
     /// The sessions of this page.
     pub sessions: Vec<PortableSession>,
-    /// Where the next page starts; `None` after the last one.
+    /// Null on the last page. It needs 64-bit integer precision.
     pub next: Option<u64>,
-    /// The area that they stay in, if they do. Those of other areas are on no page.
+    /// Present for a namespace with data residency. Sessions of other areas are not exported.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "AreaOfNode"))]
     pub area: Option<AreaOfNode>,
 }
 
-/// `POST /v1/sessions/import`: creates sessions whose ids are not in use. Repeating it is safe.
+/// Sessions to import.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ImportSessions {
-    /// The namespace's name.
+    /// Namespace name.
     #[serde(default = "default_namespace")]
     pub namespace: String,
-    /// Whether live sessions are overwritten. Ids that were destroyed stay so.
+    /// Overwrite live sessions. Deleted ids stay deleted.
     #[serde(default)]
     pub replace: bool,
-    /// Whether ids that were destroyed are written again. Revoked users stay logged out.
+    /// Write deleted ids again. Revoked users stay logged out.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub undelete: bool,
-    /// Whether values may be as they were stored under this namespace's name: see [`ExportSessions::sealed`].
+    /// Accept values from a `sealed` export of a namespace with the same name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sealed: bool,
-    /// Whether sessions may leave the area that they name.
+    /// Allow sessions to leave the area that they name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub leave_area: bool,
     /// The sessions.
     pub sessions: Vec<PortableSession>,
 }
 
-/// What became of the sessions of an import.
+/// The result of an import.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Imported {
-    /// How many were written.
+    /// Sessions written.
     pub written: u64,
-    /// How many ids had a live session, which stays as it is.
+    /// Ids skipped because they have a live session.
     pub present: u64,
-    /// How many had reached their deadline.
+    /// Sessions skipped because they have expired.
     pub ended: u64,
-    /// The others.
+    /// All others.
     pub rejected: Vec<Rejected>,
-    /// How many of those a tombstone has kept out, which `undelete` would write.
+    /// How many of the rejected sessions `undelete` would write.
     #[serde(default)]
     pub deleted: u64,
-    /// The area of the node, if the world has areas.
+    /// Present if the cluster has areas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "AreaOfNode"))]
     pub area: Option<AreaOfNode>,
 }
 
 /// A session that was not imported.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Rejected {
-    /// Its position in the request, from 0.
+    /// Its index in the request, from 0.
     pub at: usize,
-    /// Why, without the id or anything of the contents.
+    /// Why. It contains neither the id nor contents.
     pub reason: String,
-    /// Whether this world has ended it: it destroyed the id, or revoked the user.
+    /// Whether this cluster deleted the id or revoked the user.
     pub is_over: bool,
 }
 
-/// `GET /v1/backup`: what a backup begins with.
+/// The metadata at the start of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "BackupHeader"))]
 pub struct BackupHead {
-    /// The world's id, in hexadecimal.
+    /// Cluster id, in hexadecimal.
     pub world: String,
-    /// See [`super::ClusterIdentity::fingerprints`].
+    /// Random values of regions and nodes, as `PART=VALUE`. Clusters that were bootstrapped separately share none.
     #[serde(default)]
     pub fingerprints: Vec<String>,
-    /// The name of the region that answers.
+    /// The answering region.
     pub region: String,
-    /// The node's time.
+    /// The answering node's clock.
+    #[cfg_attr(test, schemars(with = "crate::openapi::UnixMs"))]
     pub at: u64,
-    /// All namespaces, by number, with the hashes of their passwords.
+    /// All namespaces, with password hashes.
     pub namespaces: Vec<Create>,
-    /// The area of the region, if the world has areas.
+    /// Present if the cluster has areas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "AreaOfNode"))]
     pub area: Option<AreaOfNode>,
 }
 
@@ -155,30 +166,33 @@ impl BackupHead {
     }
 }
 
-/// `POST /v1/revocations/list`: some of the users who were logged out everywhere.
+/// A page of revocations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ListRevocations {
-    /// Where to continue: `next` of the previous page, which is valid on every node.
+    /// `next` of the previous page. It is valid on every node.
     pub from: Option<u8>,
 }
 
-/// A page of revocations.
+/// A page of revoked users.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Revocations {
     /// The revocations of this page.
     pub revocations: Vec<Revoked>,
-    /// Where the next page starts; `None` after the last one.
+    /// Null on the last page.
     pub next: Option<u8>,
 }
 
 /// A user who was logged out everywhere.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Revocation"))]
 pub struct Revoked {
-    /// The namespace's name.
+    /// Namespace name.
     pub namespace: String,
     /// The user.
     pub user: Text,
-    /// Sessions whose login read a lower epoch are over.
+    /// Sessions whose login read a lower epoch are invalid.
     pub revocation_epoch: u64,
 }

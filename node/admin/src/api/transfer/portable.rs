@@ -11,51 +11,64 @@ use sojourn_core::{
     state::{encode_score, list_of},
 };
 
-/// A session: one line of an export. An import needs only `id` and `value`.
+/// A session in an export or import. An import needs only `id` and the contents.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PortableSession {
     /// Its id.
     pub id: Text,
-    /// `string`, `hash`, `set`, `sorted_set` or `list`; by default `string` with a value, `hash` with fields and `list` with
-    /// elements.
+    /// Defaults to `string` with `value`, `list` with `elements`, otherwise `hash`.
     #[serde(default, rename = "type", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "crate::openapi::Kind"))]
     pub kind: Option<String>,
     /// The value of a string.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "Text"))]
     pub value: Option<Text>,
-    /// The fields of a hash; the members of a set, without values; those of a sorted set with their scores.
+    /// Hash fields, set members with empty values, or sorted set members with scores.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "Pairs"))]
     pub fields: Option<Pairs>,
     /// The elements of a list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "Vec<Text>"))]
     pub elements: Option<Vec<Text>>,
-    /// When it ends unless it is used.
+    /// When it expires unless it is used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "Time"))]
     pub ends_at: Option<Time>,
-    /// The same as a time from the import on, which counts more.
+    /// Overrides `ends_at`, counted from the import.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "Lifetime"))]
     pub ttl: Option<Lifetime>,
-    /// When it ends even if it is used.
+    /// Its absolute deadline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "Time"))]
     pub ends_at_latest: Option<Time>,
-    /// How long it may stay unused; by default the time that was left when it was imported.
+    /// Defaults to the time left at import.
     #[serde(default, deserialize_with = "whole_number", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "u64"))]
     pub idle_timeout_ms: Option<u64>,
-    /// The user that it belongs to.
+    /// Its user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "Text"))]
     pub user: Option<Text>,
     /// Its labels.
     #[serde(default, skip_serializing_if = "Pairs::is_empty")]
     pub labels: Pairs,
-    /// The revocation epoch of the user that its login read.
+    /// The user's revocation epoch at login.
     #[serde(default, deserialize_with = "whole_number", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "u64"))]
     pub revocation_epoch: Option<u64>,
-    /// The world that counted this epoch, in hexadecimal; by default the one that imports it.
+    /// Id of the cluster that issued this epoch, in hexadecimal. Defaults to the importing cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "String"))]
     pub world: Option<String>,
-    /// The area in which it stays. Nodes tell that once for a page, since earlier programs do not know this field.
+    /// The area that it is pinned to.
+    // Nodes send it once per page instead, because earlier releases do not know this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "String"))]
     pub area: Option<String>,
 }
 

@@ -1,8 +1,10 @@
 //! Rates and latencies out of counters that only grow.
 
-use sojourn_cluster::region::admin::activity::{OperationActivity, ShardActivity};
+pub use sojourn_cluster::region::admin::activity::{OperationActivity, ShardActivity};
+
 use sojourn_consensus::shard::Turnover;
 use sojourn_core::{ShardId, Stamp};
+use sojourn_gateway::health::Figures;
 use std::{
     collections::{BTreeMap, VecDeque},
     time::Duration,
@@ -60,14 +62,9 @@ impl Rates {
         let (Some((lately, now)), Some((before, _))) = (self.ends(RATE_OVER), self.ends(LATENCY_OVER)) else {
             return BTreeMap::new();
         };
-        let seconds = (now.at - lately.at).as_secs_f64();
-        let count = |all: &OperationActivity| all.ok + all.refused + all.unavailable;
         let activity = now.operations.iter().filter(|(_, all)| count(all) > 0).map(|(&kind, all)| {
-            let calls = count(all).saturating_sub(lately.operations.get(kind).map_or(0, count));
-            let per_s = if seconds > 0.0 { calls as f64 / seconds } else { 0.0 };
-            let earlier = |bound: &u64| before.operations.get(kind)?.times_us.get(bound).copied();
-            let since = |(bound, calls): (&u64, &u64)| (*bound, calls.saturating_sub(earlier(bound).unwrap_or(0)));
-            (kind.to_owned(), OperationActivity { per_s, times_us: all.times_us.iter().map(since).collect(), ..*all })
+            let since = |then: &Sample| between(then.operations.get(kind), all, now.at - then.at);
+            (kind.to_owned(), OperationActivity { per_s: since(lately).per_s, ..since(before) })
         });
         activity.collect()
     }
@@ -111,6 +108,38 @@ impl Rates {
     }
 }
 
+/// The request rate and latency histogram between two readings of a node's counters.
+pub fn between(before: Option<&OperationActivity>, now: &OperationActivity, elapsed: Duration) -> OperationActivity {
+    // Counters that went down were reset by a restart.
+    let before = before.filter(|before| count(before) <= count(now));
+    let calls = count(now) - before.map_or(0, count);
+    let per_s = if elapsed.is_zero() { 0.0 } else { calls as f64 / elapsed.as_secs_f64() };
+    let earlier = |bound: &u64| before?.times_us.get(bound).copied();
+    let since = |(bound, calls): (&u64, &u64)| (*bound, calls.saturating_sub(earlier(bound).unwrap_or(0)));
+    OperationActivity { per_s, times_us: now.times_us.iter().map(since).collect(), ..*now }
+}
+
+/// A node's counters according to its `/metrics`, for all operations together. Every outcome counts as `ok`.
+pub fn scraped(figures: &Figures) -> OperationActivity {
+    let mut times_us = BTreeMap::<u64, u64>::new();
+    for bucket in figures.named("sojourn_operation_seconds_bucket") {
+        let Ok(seconds) = bucket.label("le").parse::<f64>() else { continue };
+        // `+Inf` saturates to `u64::MAX`.
+        *times_us.entry((seconds * 1e6).round() as u64).or_default() += bucket.value as u64;
+    }
+    // Prometheus buckets are cumulative.
+    let mut below = 0;
+    for calls in times_us.values_mut() {
+        (*calls, below) = (calls.saturating_sub(below), *calls);
+    }
+    let ok = figures.sum("sojourn_operations_total").unwrap_or_default() as u64;
+    OperationActivity { ok, times_us, ..OperationActivity::default() }
+}
+
+fn count(all: &OperationActivity) -> u64 {
+    all.ok + all.refused + all.unavailable
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -150,5 +179,25 @@ mod tests {
         rates.add(Sample { shards: shards(3_600, 3_600_000), ..at(1) });
         let expected = ShardActivity { created_per_s: 1.0, ..ShardActivity::default() };
         assert_eq!(rates.turnover(), BTreeMap::from([(ShardId(0), expected)]));
+    }
+
+    fn metrics(counts: [u32; 3]) -> OperationActivity {
+        let mut text = format!("sojourn_operations_total{{operation=\"get\"}} {}\n", counts[2]);
+        for (bound, count) in ["0.001", "0.1", "+Inf"].iter().zip(counts) {
+            text += &format!("sojourn_operation_seconds_bucket{{operation=\"get\",le=\"{bound}\"}} {count}\n");
+        }
+        scraped(&Figures::parse(&text))
+    }
+
+    #[test]
+    fn scraped_rates_cover_the_time_between_two_readings() {
+        let rates = between(Some(&metrics([90, 95, 100])), &metrics([190, 295, 300]), Duration::from_secs(2));
+        assert_eq!((rates.per_s, rates.within_ms(0.5), rates.within_ms(0.75)), (100.0, Some(1.0), Some(50.5)));
+    }
+
+    #[test]
+    fn a_restarted_node_counts_from_zero() {
+        let rates = between(Some(&metrics([300, 300, 300])), &metrics([0, 0, 10]), Duration::from_secs(1));
+        assert_eq!((rates.per_s, rates.within_ms(0.5)), (10.0, Some(100.0)), "longer than the last bound");
     }
 }
