@@ -3,7 +3,6 @@
 //! Each node records what is asked of it, in files of its own. An action that changes something is on disk before it is carried
 //! out, so a disk that is full stops administration. Sessions do not depend on the log.
 
-mod actions;
 mod chain;
 mod date;
 mod ending;
@@ -16,7 +15,6 @@ mod tests;
 mod verify;
 mod writer;
 
-pub use actions::{Action, Kind};
 pub use chain::AuditOptions;
 pub use date::rfc3339;
 pub use ending::Ending;
