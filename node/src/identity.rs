@@ -5,16 +5,14 @@ use crate::{config::NodeConfig, rebuild::RebuildNote};
 use anyhow::Context;
 use sojourn_admin::Endpoint;
 use sojourn_cluster::{
-    region::{
-        RegionNode,
-        backend::Backend,
-        membership::{
-            founding::enter_as_founder,
-            identity::{DataDirectory, Expected, NodeIdentity},
-            join::{self, JoinQuestion, NotJoinedYet},
-        },
+    backend::Backend,
+    membership::{
+        founding::enter_as_founder,
+        identity::{DataDirectory, Expected, NodeIdentity},
+        join::{self, NotJoinedYet},
     },
-    world::WorldConnector,
+    node::{RegionNode, connector::WorldConnector},
+    rpc::messages::join::JoinQuestion,
 };
 use sojourn_consensus::{
     certificates::Certificates,
@@ -149,7 +147,7 @@ pub async fn remember_world(
     identity: NodeIdentity,
     (expected, said_name, said_keys): (Option<u128>, Option<String>, Option<SaidKeys>),
 ) -> anyhow::Result<()> {
-    let world = node.founded().await;
+    let world = node.host.founded().await;
     if let Some(expected) = expected.filter(|expected| *expected != world) {
         anyhow::bail!(
             "the region belongs to cluster {world:032x}, but the configuration has {expected:032x}: correct \
@@ -157,7 +155,7 @@ pub async fn remember_world(
         );
     }
     if let Some(said) = said_name
-        && let Some(owner) = other_owner(&node.region(), identity.node, &said)
+        && let Some(owner) = other_owner(&node.store.region(), identity.node, &said)
     {
         // It can be that node without harm, as long as no other one is.
         tracing::warn!(
@@ -165,9 +163,9 @@ pub async fn remember_world(
              another node of the region: correct `node.name`, or choose another `node.data_dir`"
         );
     }
-    if let Some(said) = said_keys.filter(|said| !said.fit(&node.region())) {
+    if let Some(said) = said_keys.filter(|said| !said.fit(&node.store.region())) {
         node.until_ready().await;
-        if tokio::time::timeout(HEARS_WITHIN, node.until_keys_fit(&said)).await.is_err() {
+        if tokio::time::timeout(HEARS_WITHIN, node.mint_keys.until_keys_fit(&said)).await.is_err() {
             anyhow::bail!(
                 "the region uses a different `world.secret`, or was bootstrapped without one: configure the region's \
                  secret or, to rotate it, put it in `world.secret_before`. A region without a secret must be \
@@ -180,7 +178,7 @@ pub async fn remember_world(
         directory.write(&NodeIdentity { world, ..identity.clone() }).await?;
     }
     // Until then the build that the node had before can open its directory.
-    while node.written().now() < FIRST_AFTER_RELEASE {
+    while node.host.written().now() < FIRST_AFTER_RELEASE {
         tokio::time::sleep(LOOK_EVERY).await;
     }
     directory.upgrade(&NodeIdentity { world, ..identity }).await?;

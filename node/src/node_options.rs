@@ -1,7 +1,7 @@
 //! What the layers below are told of a node's configuration.
 
 use crate::config::{NodeConfig, WorldSecret};
-use sojourn_cluster::region::{NodeOptions, membership::identity::NodeIdentity};
+use sojourn_cluster::{host::NodeOptions, membership::identity::NodeIdentity};
 use sojourn_consensus::{raft::GroupOptions, shard::ProposerOptions};
 use sojourn_proto::wire::WrittenFormat;
 use sojourn_storage::{

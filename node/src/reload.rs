@@ -5,7 +5,7 @@ use crate::{
     config::{Faults, Given, changed_keys},
     telemetry::set_levels,
 };
-use sojourn_cluster::region::{RegionNode, backend::Backend};
+use sojourn_cluster::{backend::Backend, node::RegionNode};
 use sojourn_core::region::SaidKeys;
 use sojourn_storage::env::WatchedFiles;
 
@@ -36,7 +36,7 @@ fn read(node: &RegionNode, started: &Given, said: &mut Option<SaidKeys>) -> Resu
     }
     // Where none is said any more, the region keeps the one that it has.
     let Some(keys) = config.other_regions.mint_keys().filter(|keys| said.as_ref() != Some(keys)) else { return Ok(()) };
-    if keys.fit(&node.region()) {
+    if keys.fit(&node.store.region()) {
         tracing::info!("`world.secret` reloaded");
     } else {
         tracing::error!(
@@ -44,7 +44,7 @@ fn read(node: &RegionNode, started: &Given, said: &mut Option<SaidKeys>) -> Resu
              in `world.secret_before`, or this node will fail to restart"
         );
     }
-    node.follow_secret(keys.clone());
+    node.mint_keys.follow_secret(keys.clone());
     *said = Some(keys);
     Ok(())
 }

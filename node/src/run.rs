@@ -16,22 +16,18 @@ use anyhow::Context;
 use sojourn_admin::{Endpoint, HttpOptions};
 use sojourn_cluster::{
     api::Api,
-    region::{
-        RegionNode,
-        backend::Backend,
-        membership::{
-            identity::{DataDirectory, NodeIdentity},
-            rebuild::NotRebuilt,
-        },
+    backend::Backend,
+    control::{Control, ControlOptions},
+    geo::{
+        geo_ip::Geo,
+        home_choice::{HomeChooser, Region, Regions, SingleRegion},
     },
-    world::{
-        self, RegionDirectory, WorldConnector,
-        control::{Control, ControlOptions},
-        routing::{
-            geo_ip::Geo,
-            home_choice::{HomeChooser, Region, Regions, SingleRegion},
-        },
+    membership::{
+        identity::{DataDirectory, NodeIdentity},
+        rebuild::NotRebuilt,
     },
+    node::{RegionNode, connector::WorldConnector},
+    replication::revocations::RevocationSync,
 };
 use sojourn_consensus::{
     certificates::{Certificates, ClientTls, Protocol},
@@ -107,7 +103,7 @@ pub async fn serve(env: Env, config: NodeConfig, given: Given, request: RebuildR
             restart_if_corrupt(&rebuildable);
             return Err(error);
         }
-        () = rebuildable.until_rebuildable() => {
+        () = rebuildable.membership.until_rebuildable() => {
             let _stopped_in_order = tokio::time::timeout(CORRUPT_STOP_TIMEOUT, running.stop()).await;
             restart_if_corrupt(&rebuildable);
             anyhow::bail!(rebuild::ADVICE);
@@ -136,7 +132,7 @@ async fn start_or_restart(
 }
 
 fn restart_if_corrupt(node: &RegionNode) {
-    if let Some(reason) = node.env().corruption.reason() {
+    if let Some(reason) = node.host.env().corruption.reason() {
         RebuildRequest::of_running(node, reason).restart();
     }
 }
@@ -184,8 +180,6 @@ pub struct Running {
     /// How many connections each endpoint accepts.
     shares: ConnectionLimits,
     node: RegionNode,
-    /// The other regions, if there are any. Their change streams are followed until this is dropped.
-    region_directory: Option<Arc<RegionDirectory>>,
     /// The node's part in the control group, if there are other regions.
     control: Option<Control>,
     /// The task that keeps the data directory locked and records the node's world in it.
@@ -318,9 +312,9 @@ impl Running {
         });
         let options = node_options(&env, &config, &identity, written);
         let node = RegionNode::start(env.clone(), log, rpc, options).await?;
-        node.check_membership().await?;
+        node.membership.check_membership().await?;
         if let Some(file) = key_ring {
-            file.follow(&env, node.key_ring());
+            file.follow(&env, node.codec.key_ring());
         }
         node.start_codec_tasks();
         let founding = ControlOptions {
@@ -329,26 +323,25 @@ impl Running {
             consistency: sojourn_core::policy::Consistency::Strong,
         };
         let control = gate.as_ref().zip(region_directory.as_ref());
-        let control = control.map(|(gate, region_directory)| gate.control(node.clone(), region_directory, founding));
+        let control = control.map(|(gate, region_directory)| gate.control(&node, region_directory, founding));
         let control = control.map(|control| control.with_areas(config.other_regions.areas(&config.region)));
-        if let (Some(gate), Some(region_directory), Some(control)) = (gate, region_directory.clone(), control.clone()) {
-            tokio::spawn(world::join(gate, node.clone(), region_directory, control, Arc::new(TcpEnquiry(calling))));
+        if let (Some(gate), Some(region_directory), Some(control)) = (gate, region_directory, control.clone()) {
+            tokio::spawn(gate.join(node.clone(), region_directory, control, Arc::new(TcpEnquiry(calling))));
         }
         if neighbours.is_empty() {
             // Its shards compare what they know; with other regions, those do that too.
-            let closing = closing.clone();
-            tokio::spawn(world::revocations::run_revocations(node.clone(), move || !*closing.borrow()));
+            node.host.until_handover.spawn(RevocationSync(node.store.clone()));
         }
         let number = identity.node.0;
         let said_keys = config.other_regions.mint_keys();
         if let Some(said) = &said_keys {
-            node.follow_secret(said.clone());
+            node.mint_keys.follow_secret(said.clone());
         }
         let expected = (config.world, config.name.clone(), said_keys);
         let remembers = tokio::spawn(remember_world(node.clone(), directory, identity, expected));
         let metrics = Arc::new(Metrics::new(node.clone(), abroad, control.clone())?);
         let noted = audit.clone();
-        let key = random_key(|| node.random_u64());
+        let key = random_key(|| node.store.random_u64());
         let gatekeeper = Arc::new(Gatekeeper::new(key, config.trusts_loopback, connections, move |refused| {
             let Refused { protocol, user, address, reason } = refused;
             noted.note(Entry::refused_login(protocol, user.as_deref(), address, &reason.to_string()));
@@ -362,7 +355,7 @@ impl Running {
             (Arc::new(metrics.measured(gatekeeper.symptoms().clone())), metrics.registry().clone());
         let migrations = Migrations::start(SessionMover::new(node.clone()));
         let managed = (node.clone(), migrations);
-        let slow = SlowOperations::new(tracer, config.tracing.slow_after, Arc::new(node.clone()));
+        let slow = SlowOperations::new(tracer, config.tracing.slow_after, Arc::new(node.store.clone()));
         let http_options = HttpOptions {
             gate: gatekeeper.clone(),
             open: config.insecure,
@@ -400,7 +393,6 @@ impl Running {
             traces,
             shares,
             node,
-            region_directory,
             control,
             world_recorder: remembers,
             self_checks,
@@ -443,7 +435,7 @@ impl Running {
         if let Some(control) = self.control {
             control.shut_down().await;
         }
-        drop(self.region_directory);
+
         self.node.shut_down().await;
         self.stop.send_replace(true);
         self.http.await??;

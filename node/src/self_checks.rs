@@ -3,8 +3,7 @@
 use crate::{config::NodeConfig, rebuild::RebuildNote};
 use prometheus::{IntGauge, Registry};
 use sojourn_cluster::{
-    pipeline::admit::memory_guard::MemoryGuard,
-    region::{RegionNode, remote::duplicate_ids},
+    cleanup::duplicate_ids::DuplicateIdCheck, node::RegionNode, pipeline::memory_guard::MemoryGuard,
 };
 use sojourn_storage::env::memory_bytes;
 use std::time::Duration;
@@ -43,15 +42,15 @@ pub fn start(node: &RegionNode, config: &NodeConfig, registry: &Registry) -> any
     let mut tasks = JoinSet::new();
     tasks.spawn(measure(node.clone(), limit_bytes, full, corrupt));
     tasks.spawn(scrub(node.clone(), scrubbed));
-    tasks.spawn(duplicate_ids::run(node.clone()));
+    node.host.until_handover.spawn(DuplicateIdCheck::new(node.store.clone()));
     Ok(tasks)
 }
 
 async fn measure(node: RegionNode, limit_bytes: u64, full: IntGauge, corrupt: IntGauge) {
     let mut guard = MemoryGuard::new(limit_bytes);
     loop {
-        full.set(node.guard_memory(&mut guard, memory_bytes()).into());
-        corrupt.set(node.env().corruption.reason().is_some().into());
+        full.set(guard.check(&node.store, &node.storage, memory_bytes()).into());
+        corrupt.set(node.host.env().corruption.reason().is_some().into());
         sleep(MEASURE_EVERY).await;
     }
 }
@@ -59,8 +58,8 @@ async fn measure(node: RegionNode, limit_bytes: u64, full: IntGauge, corrupt: In
 async fn scrub(node: RegionNode, scrubbed: IntGauge) {
     node.until_ready().await;
     loop {
-        match node.scrub().await {
-            Ok(()) => scrubbed.set(seconds(node.env().clock.wall_ms())),
+        match node.storage.scrub().await {
+            Ok(()) => scrubbed.set(seconds(node.host.env().clock.wall_ms())),
             Err(error) => tracing::warn!(%error, "cannot verify this node's files"),
         }
         sleep(SCRUB_PAUSE).await;

@@ -1,12 +1,14 @@
 //! How a simulated machine's node comes up from its disk: founders as such, others by asking to be let in, as real ones do.
 
 use super::seat::{Joined, Seat};
-use sojourn_cluster::region::{
-    NodeOptions, RegionNode,
+use sojourn_cluster::{
+    host::NodeOptions,
     membership::{
         identity::{DataDirectory, Expected, IdentityError, NodeIdentity},
-        join::{self, JoinError, JoinQuestion, NotJoinedYet},
+        join::{self, JoinError, NotJoinedYet},
     },
+    node::RegionNode,
+    rpc::messages::join::JoinQuestion,
 };
 use sojourn_consensus::peers::{
     Rpc, RpcOptions,

@@ -11,9 +11,9 @@ use super::{
     world::{End, World},
 };
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use sojourn_cluster::region::{
+use sojourn_cluster::{
     backend::{Backend, Unavailable},
-    relocation::rename,
+    pipeline::rename,
 };
 use sojourn_core::{Answer, Command, Key, Outcome, Refusal, Request};
 use sojourn_storage::env::tasks;
@@ -145,7 +145,7 @@ impl Client {
         let call = self.world.ledger.asked(self.number, Asked::Rename { rename: rename.clone(), told: None });
         let Rename { rules, from, to, replace } = rename;
         let renaming = running.spawn(|node| {
-            let backend: Arc<dyn Backend> = Arc::new(node);
+            let backend: Arc<dyn Backend> = Arc::new(node.store);
             async move { rename::rename(&backend, rules, from, to, replace).await }
         });
         if self.taste.rng.random_ratio(1, 8) {
@@ -201,7 +201,7 @@ impl Client {
         let node = self.node();
         let Some(running) = self.world.running(node) else { return Told::Nothing("no node there".to_owned()) };
         let commands = commands.to_vec();
-        let write = running.spawn(|node| async move { node.write(commands).await });
+        let write = running.spawn(|node| async move { node.store.write(commands).await });
         let Ok(results) = write.await else { return Told::Unknown };
         let (mut outcomes, mut refusal) = (Vec::new(), None);
         for result in results {

@@ -8,7 +8,7 @@ use super::{
     world::{End, World},
 };
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
-use sojourn_cluster::region::admin::status::GroupName;
+use sojourn_cluster::status::GroupName;
 use sojourn_consensus::peers::simulated::Weather;
 use sojourn_storage::env::{simulated::SyncDelay, tasks};
 use std::{sync::Arc, time::Duration};
@@ -308,6 +308,6 @@ fn transfer(world: &Arc<World>, machine: usize, rng: &mut StdRng) {
     let target = world.machines[rng.random_range(0..world.machines.len())].id;
     for group in world.shards().map(GroupName::Shard).chain([GroupName::System]) {
         // It may well fail: the target may be down.
-        drop(running.clone().spawn(|node| async move { node.transfer_leader(group, target).await }));
+        drop(running.clone().spawn(|node| async move { node.operator.transfer_leader(group, target).await }));
     }
 }

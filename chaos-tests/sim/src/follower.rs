@@ -118,7 +118,7 @@ const PULLS_MAX: usize = 2_000;
 fn leader(world: &World, shard: ShardId) -> Option<(Running, Arc<Sessions>)> {
     world.leaders(shard).into_iter().find_map(|number| {
         let running = world.running(number)?;
-        let sessions = running.node.sessions(shard)?;
+        let sessions = running.node.host.sessions(shard)?;
         Some((running, sessions))
     })
 }

@@ -6,10 +6,7 @@ use super::{
     world::{End, Running, SHARDS, Standing, World},
 };
 use rand::{Rng, rngs::StdRng};
-use sojourn_cluster::region::{
-    admin::{AdminError, status::GroupName},
-    backend::Backend,
-};
+use sojourn_cluster::{admin::AdminError, backend::Backend, status::GroupName};
 use sojourn_core::{NodeId, ShardId, Slot, region::RegionRefusal};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -170,24 +167,24 @@ async fn ask(world: &World, running: Running, wish: Wish, rng: &mut StdRng) -> R
     let asked = match wish {
         Wish::Reserve => {
             let (name, addresses) = (world.seat.name_of(spare), world.seat.addresses(spare));
-            running.spawn(|node| async move { node.add_node(name, addresses).await.map(drop) })
+            running.spawn(|node| async move { node.operator.add_node(name, addresses).await.map(drop) })
         }
         Wish::Drain(number) | Wish::Undrain(number) => {
             let (drained, draining) = (id(number), matches!(wish, Wish::Drain(_)));
-            running.spawn(|node| async move { node.drain(drained, draining).await })
+            running.spawn(|node| async move { node.operator.drain(drained, draining).await })
         }
         Wish::Remove(number) | Wish::RemoveDead(number) => {
             let (removed, force) = (id(number), matches!(wish, Wish::RemoveDead(_)));
-            running.spawn(|node| async move { node.remove_node(removed, force).await })
+            running.spawn(|node| async move { node.operator.remove_node(removed, force).await })
         }
         Wish::Lead(number) => {
             let to = id(number);
-            running.spawn(|node| async move { node.transfer_leader(group, to).await })
+            running.spawn(|node| async move { node.operator.transfer_leader(group, to).await })
         }
         Wish::Slot(slot) => {
-            let from = running.node.region().slots.shard(slot);
+            let from = running.node.store.region().slots.shard(slot);
             let to = ShardId((from.0 + rng.random_range(1..SHARDS)) % SHARDS);
-            running.spawn(|node| async move { node.move_slots(from, to, (slot, slot)).await.map(drop) })
+            running.spawn(|node| async move { node.operator.move_slots(from, to, (slot, slot)).await.map(drop) })
         }
         Wish::Join | Wish::Kill(_) => return Ok(()),
     };

@@ -2,12 +2,11 @@
 
 use super::regions::contacts::Contacts;
 use sojourn_cluster::{
-    region::RegionNode,
-    world::{
-        self, Neighbour, RegionDirectory, StreamBounds, WorldConnector,
-        control::{Control, ControlOptions},
-        routing::home_choice::Region,
-    },
+    control::{Control, ControlOptions},
+    geo::home_choice::Region,
+    node::{RegionNode, connector::WorldConnector},
+    replication::StreamBounds,
+    rpc::directory::Neighbour,
 };
 use sojourn_consensus::peers::{
     Inbound, Receiver, RemoteRoster,
@@ -66,7 +65,7 @@ pub struct Abroad {
 /// What a node has of the other regions, as long as it lives.
 pub struct Joined {
     /// What it knows of them: as long as this lives they are followed.
-    _directory: Arc<RegionDirectory>,
+
     /// Its part in what all regions agree on.
     pub control: Control,
     /// Its part in a migration.
@@ -127,17 +126,17 @@ impl Seat {
         Some(gate)
     }
 
-    /// Joins a node to the other regions, if there are some, as long as what is returned lives.
+    /// Joins a node to the other regions, if there are some.
     pub fn join(&self, gate: WorldConnector, node: &RegionNode) -> Option<Joined> {
         let abroad = self.abroad.as_ref()?;
-        let (_, _, number) = node.identity();
+        let (_, _, number) = node.host.identity();
         let directory =
             gate.directory(Region { id: self.region, name: self.name.clone(), coordinates: None, open: true });
         let enquiry = Arc::new(abroad.network.node(RemoteRoster::number(self.region, number)));
-        let control = gate.control(node.clone(), &directory, abroad.founding);
-        drop(tasks::spawn(world::join(gate, node.clone(), directory.clone(), control.clone(), enquiry)));
+        let control = gate.control(node, &directory, abroad.founding);
+        drop(tasks::spawn(gate.join(node.clone(), directory, control.clone(), enquiry)));
         let mover = abroad.old_stores.clone().map(|stores| SessionMover::with_stores(node.clone(), stores));
-        Some(Joined { _directory: directory, control, migrations: mover.map(Migrations::start) })
+        Some(Joined { control, migrations: mover.map(Migrations::start) })
     }
 
     /// A node is down: nobody abroad reaches it.

@@ -11,9 +11,9 @@ use super::{
     workload::Cell,
     world::{self, Standing, World},
 };
-use sojourn_cluster::region::{
-    admin::status::GroupName,
+use sojourn_cluster::{
     backend::{Backend, Topology},
+    status::GroupName,
 };
 use sojourn_consensus::raft::GroupFigures;
 use sojourn_core::{Command, Expiry, NodeId, Rules, Stamp, placement};
@@ -123,7 +123,7 @@ fn misplaced(world: &World, members: &BTreeSet<NodeId>) -> Option<String> {
     let running: Vec<_> = world.members().into_iter().filter_map(|number| world.running(number)).collect();
     let held: BTreeMap<NodeId, BTreeMap<GroupName, GroupFigures>> = running
         .iter()
-        .map(|running| (running.node.topology().this_node, running.node.node_status().replicas))
+        .map(|running| (running.node.store.topology().this_node, running.node.reporter.node_status().replicas))
         .collect();
     let mut groups = region.placement.iter();
     groups.find_map(|(group, voters)| {
@@ -143,7 +143,7 @@ fn misplaced(world: &World, members: &BTreeSet<NodeId>) -> Option<String> {
 /// Whether a session is between two slots: the old id's shard has a note of it.
 fn is_anything_on_its_way(world: &World) -> bool {
     let leaves = |shard, number: &usize| {
-        let sessions = world.running(*number).and_then(|running| running.node.sessions(shard));
+        let sessions = world.running(*number).and_then(|running| running.node.host.sessions(shard));
         sessions.is_some_and(|sessions| !sessions.departures(Stamp::MAX, 1).is_empty())
     };
     world::shards().any(|shard| world.holders(shard).iter().any(|number| leaves(shard, number)))
@@ -164,7 +164,7 @@ async fn views(world: &World, cells: &[Cell]) -> Views {
         let shard = slots.shard(key.slot());
         for machine in world.holders(shard) {
             let Some(running) = world.running(machine) else { continue };
-            let Some(sessions) = running.node.sessions(shard) else { continue };
+            let Some(sessions) = running.node.host.sessions(shard) else { continue };
             let query = asking::get(key);
             let read = running.life.spawn(async move { sessions.query(0, &query).await }).await;
             match read {
@@ -183,8 +183,8 @@ fn state(world: &World) -> String {
     let nodes = (0..world.machines.len()).map(|number| match world.running(number) {
         None => format!("node {number} is down ({:?})", world.standing(number)),
         Some(running) => {
-            let topology: Arc<Topology> = running.node.topology();
-            let room_bytes = running.node.log().room_bytes();
+            let topology: Arc<Topology> = running.node.store.topology();
+            let room_bytes = running.node.storage.log().room_bytes();
             let places = topology.shards.values().map(|place| (place.leader, place.term, place.applied, &place.voters));
             let places = places.collect::<Vec<_>>();
             format!("node {number} has {room_bytes} bytes of room; leader, term, applied and voters are {places:?}")

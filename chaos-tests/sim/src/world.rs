@@ -12,12 +12,11 @@ use super::{
 use parking_lot::Mutex;
 use rand::{Rng, rngs::StdRng};
 use sojourn_cluster::{
-    region::{
-        Ended, NodeOptions, RegionNode,
-        admin::status::GroupName,
-        backend::{Backend, Unavailable},
-    },
-    world::control::{Control, NotAgreed},
+    backend::{Backend, Unavailable},
+    control::{Control, NotAgreed},
+    host::{Ended, NodeOptions},
+    node::RegionNode,
+    status::GroupName,
 };
 use sojourn_consensus::peers::RpcOptions;
 use sojourn_consensus::{peers::simulated::SimulatedNetwork, raft::GroupOptions, shard::ProposerOptions};
@@ -130,12 +129,12 @@ impl Running {
 
     /// Has it write.
     pub fn write(&self, command: Command) -> JoinHandle<Result<Outcome, Unavailable>> {
-        self.clone().spawn(|node| async move { node.write_one(command).await })
+        self.clone().spawn(|node| async move { node.store.write_one(command).await })
     }
 
     /// Has it read.
     pub fn read(&self, query: Query) -> JoinHandle<Result<Answer, Unavailable>> {
-        self.clone().spawn(|node| async move { node.read_one(None, query).await })
+        self.clone().spawn(|node| async move { node.store.read_one(None, query).await })
     }
 
     /// Has all regions agree on a change; none if nobody answers.
@@ -326,7 +325,7 @@ impl World {
     pub fn region(&self) -> Option<Arc<RegionState>> {
         let numbers = (0..self.machines.len()).filter(|number| self.standing(*number) == Standing::Invited);
         let latest = numbers.max_by_key(|number| self.ledger.with(|book| book.next(*number, SYSTEM_GROUP)))?;
-        Some(self.running(latest)?.node.region())
+        Some(self.running(latest)?.node.store.region())
     }
 
     /// Which shard holds each slot, as the region agrees.
@@ -422,7 +421,8 @@ impl World {
     /// All of them: one may not know yet that it was deposed.
     pub fn leaders(&self, shard: ShardId) -> Vec<usize> {
         let leads = |number: &usize| {
-            let leader = self.running(*number).and_then(|running| running.node.topology().shards.get(&shard)?.leader);
+            let leader =
+                self.running(*number).and_then(|running| running.node.store.topology().shards.get(&shard)?.leader);
             leader == Some(self.machines[*number].id)
         };
         (0..self.machines.len()).filter(leads).collect()
@@ -432,7 +432,7 @@ impl World {
     pub fn role(&self, number: usize) -> &'static str {
         let Some(running) = self.running(number) else { return "down" };
         let id = self.machines[number].id;
-        let topology = running.node.topology();
+        let topology = running.node.store.topology();
         if topology.shards.values().any(|place| place.leader == Some(id)) { "leader" } else { "follower" }
     }
 

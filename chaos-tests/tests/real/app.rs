@@ -3,7 +3,7 @@
 use anyhow::{Context, anyhow, ensure};
 use sojourn_chaos_tests::examples;
 pub use sojourn_chaos_tests::examples::{copy_from, copy_of, install_npm, install_pip};
-use sojourn_cluster::region::backend::REQUEST_TIMEOUT;
+use sojourn_cluster::backend::REQUEST_TIMEOUT;
 pub use sojourn_test_kit::required;
 use sojourn_test_kit::{Child, Launch, Request, cluster::Region, wait_until};
 use std::{

@@ -2,7 +2,7 @@
 
 use crate::app::required;
 use anyhow::{Context, ensure};
-use sojourn_cluster::region::backend::REQUEST_TIMEOUT;
+use sojourn_cluster::backend::REQUEST_TIMEOUT;
 use sojourn_test_kit::{
     Child, Launch,
     cluster::{Region, Spec},

@@ -5,7 +5,7 @@ use crate::{
     region::{Region, SOON, connect, live},
 };
 use sojourn_client::{Client, Error, NewSession, Patch, SessionId};
-use sojourn_cluster::region::backend::Backend;
+use sojourn_cluster::backend::Backend;
 use sojourn_core::{
     control::Stage,
     policy::{Abroad, ConcurrentSaves, FieldsFormat, Policy, Stay},
@@ -55,7 +55,7 @@ async fn set(na: &Region, eu: &Region, policy: Policy) {
     eu.until(|state| state.namespaces[&known].policy == policy).await;
     let nodes = Vec::from_iter([na, eu].into_iter().flat_map(|region| (0..3).map(|at| region.node(at))));
     eventually("all nodes know that it is done", async || {
-        let mut worlds = nodes.iter().map(|node| node.world().expect("a world"));
+        let mut worlds = nodes.iter().map(|node| node.store.world().expect("a world"));
         worlds.all(|world| world.residency.stays(known) && world.world_stage() == Stage::Done)
     })
     .await;

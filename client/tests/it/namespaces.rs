@@ -1,7 +1,7 @@
 //! Namespaces of a world: created, changed and dropped through any region, they are the same in all.
 
 use crate::region::{Region, SOON};
-use sojourn_cluster::{api::passwords, region::backend::Unavailable};
+use sojourn_cluster::{api::passwords, backend::Unavailable};
 use sojourn_core::{
     NamespaceId,
     policy::Policy,

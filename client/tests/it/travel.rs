@@ -2,7 +2,7 @@
 
 use crate::region::{Region, SOON, connect, live};
 use sojourn_client::{Client, Error, NewSession, Patch, SessionId};
-use sojourn_cluster::region::relocation::session_move::{Moved, NotMoved};
+use sojourn_cluster::admin::session_move::{Moved, NotMoved};
 use sojourn_core::{RegionId, Slot, ids::SLOTS, policy::Policy, region::DEFAULT_NAMESPACE_NAME};
 use sojourn_test_kit::{eventually, retried};
 use std::{

@@ -2,7 +2,7 @@
 
 use crate::region::{Region, SOON, connect};
 use sojourn_client::{Client, Error, Filter, NewSession, Patch, Put, SessionId};
-use sojourn_cluster::region::admin::bulk::BulkOutcome;
+use sojourn_cluster::backend::bulk::BulkOutcome;
 use sojourn_core::RegionId;
 use sojourn_test_kit::{eventually, within};
 use std::time::Instant;

@@ -27,10 +27,7 @@ use dashboard::Watcher;
 use futures::future::{BoxFuture, FutureExt};
 use node::Node;
 use parking_lot::Mutex;
-use sojourn_cluster::{
-    region::RegionNode,
-    world::{control::Control, routing::home_choice::HomeChooser},
-};
+use sojourn_cluster::{control::Control, geo::home_choice::HomeChooser, node::RegionNode};
 use sojourn_consensus::certificates::Protocol;
 use sojourn_gateway::{
     access::{Gatekeeper, OpenConnections},

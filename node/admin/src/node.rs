@@ -3,10 +3,7 @@
 use super::admin::BrowserLogins;
 use axum::{extract::FromRequestParts, http::request::Parts};
 use parking_lot::Mutex;
-use sojourn_cluster::{
-    region::{RegionNode, backend::Backend},
-    world::{control::Control, routing::home_choice::HomeChooser},
-};
+use sojourn_cluster::{backend::Backend, control::Control, geo::home_choice::HomeChooser, node::RegionNode};
 use sojourn_core::{NodeId, RegionId, control::ControlState, policy::Namespace, region::RegionRefusal};
 use sojourn_gateway::{access::Gatekeeper, audit::Audit, metrics::Metrics, slow_operations::SlowOperations};
 use sojourn_migrate::Migrations;

@@ -5,7 +5,7 @@ use axum::{
     http::{HeaderMap, StatusCode},
     response::{IntoResponse, Redirect, Response},
 };
-use sojourn_cluster::region::backend::Topology;
+use sojourn_cluster::backend::Topology;
 use std::time::Duration;
 
 pub(super) async fn alive() -> &'static str {
@@ -100,7 +100,7 @@ fn missing(topology: &Topology) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sojourn_cluster::region::backend::ShardPlace;
+    use sojourn_cluster::backend::ShardPlace;
     use sojourn_core::{NodeId, ShardId, region::RegionState};
     use std::{collections::BTreeMap, sync::Arc};
 

@@ -1,6 +1,6 @@
 //! Reads the PROXY protocol header with which a load balancer names the client of a connection.
 
-use sojourn_cluster::world::routing::client_address::{ProxyError, ProxyHeader, read_proxy_header, vouched};
+use sojourn_cluster::geo::client_address::{ProxyError, ProxyHeader, read_proxy_header, vouched};
 use std::{io, net::SocketAddr, time::Duration};
 use tokio::{
     io::{AsyncRead, AsyncReadExt},

@@ -1,6 +1,6 @@
 //! The error for a gRPC client that has connected to the Redis or HTTP port.
 
-use sojourn_cluster::region::backend::Backend;
+use sojourn_cluster::backend::Backend;
 use sojourn_proto::sessions::WRONG_PORT;
 
 /// What another port of the node tells a gRPC client: `clients` says whom that one is for.

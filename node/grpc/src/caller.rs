@@ -1,6 +1,6 @@
 //! Reads the caller's identity and timeout from the metadata of a call.
 
-use sojourn_cluster::{api, world::routing::client_address::parse_address};
+use sojourn_cluster::{api, geo::client_address::parse_address};
 use sojourn_gateway::{access::Credentials, connections::Peer};
 use sojourn_proto::sessions::{CLIENT_ADDRESS_METADATA, NAMESPACE_METADATA, PASSWORD_METADATA, USER_METADATA};
 use std::{

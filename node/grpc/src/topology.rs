@@ -1,6 +1,6 @@
 //! The region's topology, for clients that send requests directly to leaders.
 
-use sojourn_cluster::region::backend::{ShardPlace, Topology};
+use sojourn_cluster::backend::{ShardPlace, Topology};
 use sojourn_core::{NodeId, ShardId, Stamp, region::Member};
 use sojourn_proto::sessions::v1;
 use std::{collections::BTreeSet, sync::Arc};

@@ -9,11 +9,9 @@ use crate::{
     store_failover::read_repaired,
 };
 use sojourn_cluster::{
+    backend::{Backend, Read, Unavailable, only},
     pipeline::migration::primary::MigrationPrimary,
-    region::{
-        backend::{Backend, Read, Unavailable, only},
-        remote::ForwardScope,
-    },
+    routing::ForwardScope,
 };
 use sojourn_core::{
     Answer, Command, Key, Op, Outcome, Projection, Query, RegionId, Rules, State,
@@ -39,7 +37,7 @@ impl SessionMover {
             if self.delete_in_other_stores(&served, &ended).await? {
                 drop(spawn(self.remove(&notes)));
             }
-            self.node.remember_outcome(&key, request, &outcome).await;
+            self.router.remember_outcome(&key, request, &outcome).await;
         }
         Ok(outcome)
     }
@@ -47,13 +45,13 @@ impl SessionMover {
     /// Sends a write to the region whose store has its sessions.
     async fn forward(&self, primary: RegionId, command: Command) -> Result<Outcome, Unavailable> {
         let (key, request) = (command.key.clone(), command.request);
-        if let Some(outcome) = self.node.earlier_outcome(&command) {
+        if let Some(outcome) = self.router.earlier_outcome(&command) {
             return Ok(outcome);
         }
-        let outcome = self.node.forward_migrating(primary, command).await?;
+        let outcome = self.router.forward_migrating(primary, command).await?;
         // After a logout, a late attempt would create the session here. Contents must not be logged outside their area.
         if matches!(outcome, Outcome::Done | Outcome::Count(_) | Outcome::Written { .. }) {
-            self.node.remember_outcome(&key, request, &outcome).await;
+            self.router.remember_outcome(&key, request, &outcome).await;
         }
         Ok(outcome)
     }
@@ -124,7 +122,7 @@ impl SessionMover {
                 let found = self.fetch(&primary, &served, slice::from_ref(&key)).await?.pop().flatten();
                 // A successor may have gone on to a phase in which that store is behind.
                 primary.check(&key)?;
-                let now = self.node.now_ms();
+                let now = self.backend.now_ms();
                 let record = found.map(|found| (key, conversion::record(&found, now, &served.policy, served.home)));
                 Ok(State::transient(served.home, record).query(now, &|_, _| None, &query).0)
             }
@@ -157,7 +155,7 @@ impl SessionMover {
         before: Vec<(Key, Op)>,
         command: Command,
     ) -> Result<(Outcome, Vec<Note>), Unavailable> {
-        let (noted, command) = NotedCommand::new(before, command, self.node.random_u64(), self.is_fenced());
+        let (noted, command) = NotedCommand::new(before, command, self.backend.random_u64(), self.is_fenced());
         Ok(noted.split(primary.write(vec![command]).await?.pop().ok_or(Unavailable::Loading)?))
     }
 
@@ -213,11 +211,11 @@ impl SessionMover {
     }
 
     pub(crate) async fn write_here(&self, command: Command) -> Result<Outcome, Unavailable> {
-        only(self.node.write_within(ForwardScope::World, vec![command]).await)
+        only(self.backend.write_within(ForwardScope::World, vec![command]).await)
     }
 
     async fn read_here(&self, query: Query) -> Result<Answer, Unavailable> {
-        only(self.node.read_directly(vec![Read { shard: None, query }]).await)
+        only(self.backend.read_directly(vec![Read { shard: None, query }]).await)
     }
 }
 
@@ -255,7 +253,7 @@ impl SessionMover {
             shard: None,
             query: Query::GetSince { key: key.clone(), projection: Projection::Whole, token: None },
         });
-        let mut answers = self.node.read_directly(reads.collect()).await.into_iter();
+        let mut answers = self.backend.read_directly(reads.collect()).await.into_iter();
         let own = keys.iter().zip(is_read).map(|(key, is_read)| {
             let (view, has_record) = match is_read.then(|| answers.next()).flatten().transpose()? {
                 Some(Answer::Seen { view, token, .. }) => (view, token.is_some()),

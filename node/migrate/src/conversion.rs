@@ -1,6 +1,6 @@
 //! Sessions of other stores in Sojourn's terms, and the reverse.
 
-use sojourn_cluster::api::json;
+use sojourn_cluster::backend::json;
 use sojourn_core::{
     Body, Incarnation, Kind, Life, Owner, Record, RegionId, Stamp, Used, Version, View,
     ids::NEVER,

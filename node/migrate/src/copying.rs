@@ -16,10 +16,7 @@ use crate::{
     questions::{Question, Tally, all_done},
     store_tasks::StoreTask,
 };
-use sojourn_cluster::{
-    api::Pages,
-    region::backend::{Backend, Unavailable},
-};
+use sojourn_cluster::backend::{Backend, Unavailable, pages::Pages};
 use sojourn_core::{
     Key,
     migration::{Migration, Phase},
@@ -67,7 +64,7 @@ impl SessionMover {
                 self.gather_unnoted(moving, &served.migration).await?;
             }
             self.forget_refused(namespace).await?;
-            let (total, is_awaited, began_at) = (self.total(served).await?, progress.is_awaited, self.node.now_ms());
+            let (total, is_awaited, began_at) = (self.total(served).await?, progress.is_awaited, self.backend.now_ms());
             progress = Progress {
                 phase_since,
                 total,
@@ -103,7 +100,7 @@ impl SessionMover {
                 let compared = progress.ahead.seen.max(progress.seen - progress.ahead.seen).max(progress.copied);
                 (progress.compared, progress.different) =
                     (compared, if progress.follows_handover { 0 } else { progress.copied });
-                progress.compared_at = self.node.now_ms();
+                progress.compared_at = self.backend.now_ms();
             }
             self.save(namespace, &mut progress).await?;
             tokio::time::sleep(pause(source, count).saturating_sub(page.elapsed())).await;
@@ -117,7 +114,7 @@ impl SessionMover {
             return Ok(());
         }
         let drain = Question::Drain { namespace: moving.id, epoch: moving.policy.moving.epoch, follows_up: false };
-        all_done(self.ask_all(&self.node.serving_regions(), &drain).await)?;
+        all_done(self.ask_all(&self.router.serving_regions(), &drain).await)?;
         all_done(self.ask_all(&self.primaries(migration)?, &Question::CatchUp).await)
     }
 
@@ -172,7 +169,7 @@ impl SessionMover {
     ) -> Result<(Vec<Key>, Option<String>), Unavailable> {
         let (namespace, sources) = (served.namespace, self.sources(served.namespace)?);
         let token = cursor.and_then(|cursor| hex::decode(cursor).ok()).unwrap_or_default();
-        let backend: Arc<dyn Backend> = Arc::new(self.node.clone());
+        let backend: Arc<dyn Backend> = Arc::new(self.backend.clone());
         let failed = |error: sojourn_proto::sessions::Failure| Unavailable::Refused(error.to_string());
         let mut pages = Pages::of(backend, (namespace, Filter::default()), PAGE as u64, &token).map_err(failed)?;
         let Some(page) = pages.next().await else { return Ok((Vec::new(), None)) };

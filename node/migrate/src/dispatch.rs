@@ -5,7 +5,7 @@ use crate::{
     questions::{Question, Reply, Tally},
 };
 use futures::future::join_all;
-use sojourn_cluster::region::backend::{Backend, Unavailable};
+use sojourn_cluster::backend::{Backend, Unavailable};
 use sojourn_core::{Key, NodeId, Query, RegionId, ShardId};
 use sojourn_proto::{
     wire::{Wire, decode_all, encode},
@@ -75,12 +75,12 @@ impl SessionMover {
     ) -> Result<Vec<T>, Unavailable> {
         let mut by_region = BTreeMap::<RegionId, Vec<Key>>::new();
         for key in keys {
-            let primary = self.node.primary_region(home, key);
-            let primary = primary.ok_or_else(|| Unavailable::not_acting(home, self.node.world().as_deref()))?;
+            let primary = self.router.primary_region(home, key);
+            let primary = primary.ok_or_else(|| Unavailable::not_acting(home, self.backend.world().as_deref()))?;
             by_region.entry(primary).or_default().push(key.clone());
         }
         let asked = by_region.into_iter().map(|(region, keys)| async move {
-            if region == self.node.region().region {
+            if region == self.backend.region().region {
                 return self.dispatch(home, keys, task).await;
             }
             results(self.ask_abroad(region, &Question::Dispatch { home, keys, task: task.clone() }).await)
@@ -112,7 +112,7 @@ impl SessionMover {
         keys: Vec<Key>,
         task: &KeyTask,
     ) -> Result<Results, Unavailable> {
-        let topology = self.node.topology();
+        let topology = self.backend.topology();
         let mut by_leader: BTreeMap<(NodeId, ShardId), Vec<Key>> = BTreeMap::new();
         for key in keys {
             let shard = topology.shard_of(&key);

@@ -8,9 +8,10 @@ use crate::{
     questions::{Question, Reply, Report},
     store_tasks::StoreTask,
 };
-use sojourn_cluster::region::{
+use sojourn_cluster::{
     backend::{Backend, Unavailable},
-    relocation::migrating_rename::Resumer,
+    controller::{Controller, Next, Schedule, StepResult},
+    pipeline::migrating_rename::Resumer,
 };
 use sojourn_core::{
     NamespaceId, RegionId,
@@ -24,7 +25,7 @@ use std::{
     sync::{Arc, Weak},
     time::Duration,
 };
-use tokio::time::MissedTickBehavior;
+use tokio::time::{Interval, MissedTickBehavior};
 
 /// How often it is looked what is due.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -49,50 +50,97 @@ pub(crate) fn is_known_to_all(reports: &Reports, epoch: u64) -> bool {
     reports.values().all(|report| report.as_ref().is_ok_and(|report| report.epoch >= epoch))
 }
 
+/// Takes the steps that are due.
+pub(crate) struct MigrationDriver {
+    mover: Weak<SessionMover>,
+    ticks: Interval,
+}
+
+impl MigrationDriver {
+    pub fn new(mover: Weak<SessionMover>) -> Self {
+        let mut ticks = tokio::time::interval(LOOK_EVERY);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        Self { mover, ticks }
+    }
+}
+
+impl Controller for MigrationDriver {
+    const NAME: &'static str = "migration";
+
+    fn schedule(&self) -> Schedule {
+        Schedule::when_woken().on_coordinator().delayed().long_running()
+    }
+
+    async fn wake(&mut self) {
+        self.ticks.tick().await;
+    }
+
+    async fn step(&mut self) -> StepResult {
+        let Some(mover) = self.mover.upgrade() else { return Ok(Next::Done) };
+        let mut result = Ok(Next::Scheduled);
+        let region = mover.backend.region();
+        for namespace in region.namespaces.values() {
+            let migration = namespace.policy.moving.migration.as_ref();
+            let drives = |it: &&Migration| mover.router.primary_regions(it.region).first() == Some(&region.region);
+            let Some(migration) = migration.filter(drives) else { continue };
+            if let Err(error) = mover.take_step(namespace, migration).await {
+                tracing::debug!(%error, namespace = namespace.name, "migration step failed; will retry");
+                mover.note_trouble(namespace.id, &error).await;
+                tokio::time::sleep(RETRY_PAUSE).await;
+                result = Err(error.into());
+            }
+        }
+        result
+    }
+}
+
+/// Completes interrupted renames, also those that a finished migration has left.
+pub(crate) struct MigrationRenames {
+    mover: Weak<SessionMover>,
+    resumer: Resumer,
+    may_have_some: bool,
+}
+
+impl MigrationRenames {
+    pub fn new(mover: Weak<SessionMover>) -> Self {
+        Self { mover, resumer: Resumer::default(), may_have_some: false }
+    }
+}
+
+impl Controller for MigrationRenames {
+    const NAME: &'static str = "migration_renames";
+
+    fn schedule(&self) -> Schedule {
+        Schedule::every(RENAMES_EVERY).on_coordinator().delayed()
+    }
+
+    async fn step(&mut self) -> StepResult {
+        let Some(mover) = self.mover.upgrade() else { return Ok(Next::Done) };
+        let migrates = is_migrating(&mover);
+        if migrates || self.may_have_some {
+            self.may_have_some = true;
+            self.may_have_some = self.resumer.pass(&mover.pipeline).await? || migrates;
+        }
+        Ok(Next::Scheduled)
+    }
+
+    fn stand_by(&mut self) -> Next {
+        let Some(mover) = self.mover.upgrade() else { return Next::Done };
+        self.may_have_some |= is_migrating(&mover);
+        Next::Scheduled
+    }
+}
+
+fn is_migrating(mover: &SessionMover) -> bool {
+    mover.backend.region().namespaces.values().any(|it| it.policy.moving.migration.is_some())
+}
+
 impl SessionMover {
-    /// Takes what is due until the mover is gone.
-    pub(crate) async fn run_migrations(mover: Weak<Self>) {
-        let mut looks = tokio::time::interval(LOOK_EVERY);
-        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            looks.tick().await;
-            let Some(mover) = mover.upgrade() else { return };
-            if !mover.node.is_coordinator() {
-                continue;
-            }
-            let region = mover.node.region();
-            for namespace in region.namespaces.values() {
-                let migration = namespace.policy.moving.migration.as_ref();
-                let drives = |it: &&Migration| mover.node.primary_regions(it.region).first() == Some(&region.region);
-                let Some(migration) = migration.filter(drives) else { continue };
-                if let Err(error) = mover.take_step(namespace, migration).await {
-                    tracing::debug!(%error, namespace = namespace.name, "migration step failed; will retry");
-                    mover.note_trouble(namespace.id, &error).await;
-                    tokio::time::sleep(RETRY_PAUSE).await;
-                }
-            }
-        }
-    }
-
-    /// Completes interrupted renames until the mover is gone, also those that a finished migration has left.
-    pub(crate) async fn run_renames(mover: Weak<Self>) {
-        let (mut resumer, mut may_have_some) = (Resumer::default(), false);
-        loop {
-            tokio::time::sleep(RENAMES_EVERY).await;
-            let Some(node) = mover.upgrade().map(|mover| mover.node.clone()) else { return };
-            let migrates = node.region().namespaces.values().any(|it| it.policy.moving.migration.is_some());
-            if (migrates || may_have_some) && node.is_coordinator() {
-                may_have_some = resumer.pass(&node).await.unwrap_or(true);
-            }
-            may_have_some |= migrates;
-        }
-    }
-
     async fn take_step(self: &Arc<Self>, namespace: &Namespace, migration: &Migration) -> Result<(), Unavailable> {
         if migration.is_held {
             return self.release_if_abandoned(namespace).await;
         }
-        let now = self.node.now_ms();
+        let now = self.backend.now_ms();
         let copies = matches!(migration.phase, Phase::Copied | Phase::Switched) && !migration.is_copied;
         let best = Reached { is_known_everywhere: true, ..Reached::default() };
         let is_due = copies || migration.next(&best, now).is_some();
@@ -151,12 +199,12 @@ impl SessionMover {
         namespace: &Namespace,
         migration: Option<Migration>,
     ) -> Result<Moving, Unavailable> {
-        let (region, moving) = (self.node.region(), namespace.policy.moving.changed(migration));
+        let (region, moving) = (self.backend.region(), namespace.policy.moving.changed(migration));
         // Other settings may have changed since the caller has read them.
         let mut policy = region.namespaces.get(&namespace.id).unwrap_or(namespace).policy.clone();
         policy.moving = moving.clone();
         let command = RegionCommand::SetNamespace { name: namespace.name.clone(), policy };
-        match self.node.change_region(command).await? {
+        match self.backend.change_region(command).await? {
             RegionOutcome::Refused(refusal) => Err(Unavailable::Refused(refusal.to_string())),
             _done => Ok(moving),
         }
@@ -164,7 +212,7 @@ impl SessionMover {
 
     /// A number that changes whenever the region of an old store gets another primary.
     pub(crate) fn primary_epoch(&self, migration: &Migration) -> Option<u32> {
-        let world = self.node.world()?;
+        let world = self.backend.world()?;
         migration.stores().map(|(home, _)| Some(world.regions.get(&home)?.epoch)).sum()
     }
 
@@ -198,14 +246,14 @@ impl SessionMover {
         let Some(migration) = &namespace.policy.moving.migration else { return Ok(Reports::new()) };
         let mut regions = self.primaries(migration)?;
         if migration.returns() {
-            regions.extend(self.node.serving_regions());
+            regions.extend(self.router.serving_regions());
         }
         Ok(self.reports_of(regions, namespace.id).await)
     }
 
     pub(crate) async fn reports_of(&self, mut regions: BTreeSet<RegionId>, namespace: NamespaceId) -> Reports {
         if !self.is_fenced() {
-            regions = [self.node.region().region].into();
+            regions = [self.backend.region().region].into();
         }
         let report = |reply: Result<Reply, String>| match reply? {
             Reply::Report(report) => Ok(report),
@@ -217,7 +265,7 @@ impl SessionMover {
 
     /// How many sessions a namespace has here.
     pub(crate) async fn count(&self, namespace: NamespaceId) -> Result<u64, Unavailable> {
-        Ok(self.node.count_sessions(namespace, Filter::default()).await?.sessions)
+        Ok(self.backend.count_sessions(namespace, Filter::default()).await?.sessions)
     }
 
     async fn note_trouble(&self, namespace: NamespaceId, error: &Unavailable) {

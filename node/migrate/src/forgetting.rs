@@ -7,7 +7,7 @@ use crate::{
     mover::{Served, SessionMover, away},
     store_tasks::StoreTask,
 };
-use sojourn_cluster::region::backend::{Backend, Unavailable};
+use sojourn_cluster::backend::{Backend, Unavailable};
 use sojourn_core::{Key, migration::Migration, policy::Namespace};
 use sojourn_stores::Found;
 
@@ -39,7 +39,7 @@ impl SessionMover {
                 return Ok(true);
             }
             progress = progress.again();
-            progress.forgot_at = Some(self.node.now_ms());
+            progress.forgot_at = Some(self.backend.now_ms());
         }
         progress.set_run_ids(run_ids);
         self.save(namespace.id, &mut progress).await.map(|()| true)

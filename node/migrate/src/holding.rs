@@ -6,7 +6,7 @@ use crate::{
     store_tasks::StoreTask,
 };
 use futures::future::try_join;
-use sojourn_cluster::region::backend::{Backend, Unavailable};
+use sojourn_cluster::backend::{Backend, Unavailable};
 use sojourn_core::{
     NamespaceId, RegionId,
     migration::{Migration, NOTES, Phase},
@@ -28,7 +28,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(5);
 impl SessionMover {
     /// Whether writes wait. Those of all migrations do, because notes are counted together.
     pub(crate) fn is_held(&self) -> bool {
-        let region = self.node.region();
+        let region = self.backend.region();
         region
             .namespaces
             .values()
@@ -80,7 +80,7 @@ impl SessionMover {
     ) -> Result<(), Unavailable> {
         let (namespace, epoch) = (held.id, held.policy.moving.epoch);
         // A primary that is appointed later knows that writes are held.
-        let is_known = || self.node.agreed_migration_epoch(namespace).is_none_or(|agreed| agreed >= epoch);
+        let is_known = || self.router.agreed_migration_epoch(namespace).is_none_or(|agreed| agreed >= epoch);
         timeout(GATHER_TIMEOUT, until(is_known)).await.map_err(|_| Unavailable::Loading)?;
         let primaries = self.primaries(&served.migration)?;
         let ask = async |question| all_done(self.ask_all(&primaries, &question).await);
@@ -114,7 +114,7 @@ impl SessionMover {
         if !self.has_other_regions() {
             return Ok(());
         }
-        all_done(self.ask_all(&self.node.serving_regions(), &Question::CatchUp).await)?;
+        all_done(self.ask_all(&self.router.serving_regions(), &Question::CatchUp).await)?;
         if self.progress(namespace).await?.is_of_other_primary(self.primary_epoch(migration)) {
             let reason = "a failover or failback has happened since the sessions were compared".to_owned();
             return Err(Unavailable::OldStore { reason, retry_after_ms: 1_000 });
@@ -123,7 +123,7 @@ impl SessionMover {
     }
 
     fn has_other_regions(&self) -> bool {
-        self.is_fenced() && self.node.world().is_some_and(|world| world.regions.len() > 1)
+        self.is_fenced() && self.backend.world().is_some_and(|world| world.regions.len() > 1)
     }
 
     /// The regions that serve a migration's writes.
@@ -131,8 +131,8 @@ impl SessionMover {
     /// # Errors
     /// An old store's region has none, as during a handover.
     pub(crate) fn primaries(&self, migration: &Migration) -> Result<BTreeSet<RegionId>, Unavailable> {
-        migration.stores().try_fold(BTreeSet::new(), |all, (home, _)| match self.node.primary_regions(home) {
-            none if none.is_empty() => Err(Unavailable::not_acting(home, self.node.world().as_deref())),
+        migration.stores().try_fold(BTreeSet::new(), |all, (home, _)| match self.router.primary_regions(home) {
+            none if none.is_empty() => Err(Unavailable::not_acting(home, self.backend.world().as_deref())),
             primaries => Ok(&all | &primaries),
         })
     }
@@ -149,7 +149,7 @@ impl SessionMover {
     /// Answers [`Question::Drain`].
     pub(crate) async fn drain(&self, namespace: NamespaceId, epoch: u64, follows_up: bool) -> Result<(), Unavailable> {
         until(|| self.migration_epoch(namespace) >= epoch).await;
-        self.node.drain_direct_writes().await;
+        self.router.drain_direct_writes().await;
         drop(self.gate.write().await);
         if follows_up { self.follow_up_all(true).await } else { Ok(()) }
     }
@@ -163,10 +163,10 @@ impl SessionMover {
         let held = timeout(GATHER_TIMEOUT, self.gate.clone().write_owned()).await.map_err(|_| busy())?;
         // If this fails, the others go on at once.
         timeout(GATHER_TIMEOUT, self.follow_up_all(true)).await.map_err(|_| busy())??;
-        let node = self.node.clone();
+        let backend = self.backend.clone();
         drop(spawn(async move {
             let knows =
-                || node.region().namespaces.get(&namespace).is_none_or(|known| known.policy.moving.epoch > epoch);
+                || backend.region().namespaces.get(&namespace).is_none_or(|known| known.policy.moving.epoch > epoch);
             let _known_or_given_up = timeout(HOLD_MAX, until(knows)).await;
             drop(held);
         }));

@@ -9,7 +9,7 @@ use crate::{
     store_failover::read_repaired,
 };
 use parking_lot::Mutex;
-use sojourn_cluster::region::backend::{Backend, Unavailable};
+use sojourn_cluster::backend::{Backend, Unavailable};
 use sojourn_core::{Key, RegionId, migration::Phase};
 use sojourn_stores::Found;
 use std::{
@@ -93,7 +93,7 @@ impl SessionMover {
         }
         let (mut may_be_shared, mut creating) = (candidates.len() > 1, None);
         if may_be_shared && !unknown.is_empty() && nearest.migration.has_only_migrated_sessions() {
-            let is_here = self.node.primary_region(nearest.home, key) == Some(self.node.region().region);
+            let is_here = self.router.primary_region(nearest.home, key) == Some(self.backend.region().region);
             if is_here && self.has_all(nearest, &unknown).await? {
                 homes.insert(nearest.home);
             } else {
@@ -108,18 +108,18 @@ impl SessionMover {
             return Err(Unavailable::Refused(reason.to_owned()));
         }
         let home = homes.pop_first().unwrap_or(nearest.home);
-        let primary = self.node.primary_region(home, key);
-        let primary = primary.ok_or_else(|| Unavailable::not_acting(home, self.node.world().as_deref()))?;
-        let elsewhere = (primary != self.node.region().region).then_some(primary);
+        let primary = self.router.primary_region(home, key);
+        let primary = primary.ok_or_else(|| Unavailable::not_acting(home, self.backend.world().as_deref()))?;
+        let elsewhere = (primary != self.backend.region().region).then_some(primary);
         Ok(Located { home: Some(home), elsewhere, may_be_shared, _creating: creating.filter(|_| elsewhere.is_none()) })
     }
 
     /// The store for new sessions: this region's, one that it is the primary of, one in its area, or the first.
     fn nearest<'a>(&self, candidates: &'a [Arc<Served>], key: &Key) -> Option<&'a Arc<Served>> {
-        let (here, world) = (self.node.region().region, self.node.world());
+        let (here, world) = (self.backend.region().region, self.backend.world());
         candidates.iter().min_by_key(|served| {
             let is_in_area = world.as_ref().is_some_and(|world| world.residency.is_same_area(here, served.home));
-            (served.home != here, self.node.primary_region(served.home, key) != Some(here), !is_in_area)
+            (served.home != here, self.router.primary_region(served.home, key) != Some(here), !is_in_area)
         })
     }
 
@@ -160,7 +160,7 @@ impl SessionMover {
 
     /// The region of the store that a session belongs to, if this node's replica knows the session.
     pub(crate) fn holder(&self, sources: &[Arc<Served>], key: &Key) -> Option<RegionId> {
-        let home = self.node.known_home(key, sources.iter().map(|served| served.home))?;
+        let home = self.router.known_home(key, sources.iter().map(|served| served.home))?;
         source_of(sources, key, home).map(|served| served.home)
     }
 

@@ -8,10 +8,7 @@ use crate::{
     mover::{Served, SessionMover, away},
     store_tasks::StoreTask,
 };
-use sojourn_cluster::{
-    api::Pages,
-    region::backend::{Backend, Unavailable},
-};
+use sojourn_cluster::backend::{Backend, Unavailable, pages::Pages};
 use sojourn_core::{Command, Key, NamespaceId, Op, Outcome, migration::Phase, policy::FieldsFormat, query::Filter};
 use sojourn_stores::Found;
 use std::sync::Arc;
@@ -65,7 +62,7 @@ impl SessionMover {
     }
 
     async fn end_listed(&self, namespace: NamespaceId, user: &[u8]) -> Result<u64, Unavailable> {
-        let backend: Arc<dyn Backend> = Arc::new(self.node.clone());
+        let backend: Arc<dyn Backend> = Arc::new(self.backend.clone());
         let filter = Filter { user: Some(user.into()), ..Filter::default() };
         let failed = |error: sojourn_proto::sessions::Failure| Unavailable::Refused(error.to_string());
         let mut pages = Pages::of(backend, (namespace, filter), PAGE as u64, &[]).map_err(failed)?;
@@ -78,12 +75,12 @@ impl SessionMover {
     }
 
     async fn end_all(&self, namespace: NamespaceId, keys: Vec<Key>) -> Result<u64, Unavailable> {
-        let region = self.node.region();
+        let region = self.backend.region();
         let Some(policy) = region.namespaces.get(&namespace).map(|namespace| &namespace.policy) else { return Ok(0) };
         let rules = policy.rules(false);
         let destroy = |key| Command::new(key, rules, Op::Destroy);
         let mut ended = 0;
-        for outcome in self.node.write(keys.into_iter().map(destroy).collect()).await {
+        for outcome in self.backend.write(keys.into_iter().map(destroy).collect()).await {
             ended += u64::from(matches!(outcome?, Outcome::Count(1..)));
         }
         Ok(ended)

@@ -5,22 +5,23 @@ mod start;
 pub use start::Start;
 
 use crate::{
-    driver::is_known_to_all,
+    driver::{MigrationDriver, MigrationRenames, is_known_to_all},
     mover::SessionMover,
     old_store::rate,
     progress::{DONE, Progress},
     questions::Report,
+    reconciling::WriteBack,
+    store_failover::StoreFailover,
     unreadable::UnreadablePage,
 };
 use serde::{Deserialize, Serialize};
-use sojourn_cluster::region::backend::{Backend, Unavailable};
+use sojourn_cluster::backend::{Backend, Unavailable};
 use sojourn_core::{
     Stamp,
     migration::{Blocker, Migration, Phase, Reached},
     policy::Namespace,
     region::RegionRefusal,
 };
-use sojourn_storage::env::spawn;
 use sojourn_stores::StoreError;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::Instant;
@@ -154,10 +155,11 @@ pub struct Migrations(Arc<SessionMover>);
 impl Migrations {
     /// Begins to carry out what is agreed on. It ends when the last clone is dropped.
     pub fn start(mover: Arc<SessionMover>) -> Self {
-        drop(spawn(SessionMover::run_notes(Arc::downgrade(&mover))));
-        drop(spawn(SessionMover::run_migrations(Arc::downgrade(&mover))));
-        drop(spawn(SessionMover::run_store_failovers(Arc::downgrade(&mover))));
-        drop(spawn(SessionMover::run_renames(Arc::downgrade(&mover))));
+        let (controllers, weak) = (&mover.controllers, Arc::downgrade(&mover));
+        controllers.spawn(WriteBack { mover: weak.clone() });
+        controllers.spawn(MigrationDriver::new(weak.clone()));
+        controllers.spawn(StoreFailover { mover: weak.clone() });
+        controllers.spawn(MigrationRenames::new(weak));
         Self(mover)
     }
 
@@ -166,7 +168,7 @@ impl Migrations {
     /// # Errors
     /// The region does not answer.
     pub async fn list(&self) -> Result<Vec<MigrationStatus>, MigrationError> {
-        let region = self.0.node.region();
+        let region = self.0.backend.region();
         let moving = region.namespaces.values().filter(|namespace| namespace.policy.moving.migration.is_some());
         let mut all = Vec::new();
         for namespace in moving {
@@ -189,7 +191,7 @@ impl Migrations {
             let trouble = report.map_or_else(Some, |report| report.trouble)?;
             Some((node, trouble))
         });
-        let blockers = reached.blockers(&migration, self.0.node.now_ms());
+        let blockers = reached.blockers(&migration, self.0.backend.now_ms());
         let stores = migration.stores().filter(|_| migration.has_several_stores());
         let stores = stores.map(|(home, store)| (self.0.region_name(home), store.clone())).collect();
         Ok(MigrationStatus {
@@ -239,7 +241,7 @@ impl Migrations {
         if migration.phase == Phase::Copied && !migration.returns() && !force {
             self.compare_for_switch(&namespace, &migration, waits).await?;
         }
-        let (phase, now) = (migration.phase, self.0.node.now_ms());
+        let (phase, now) = (migration.phase, self.0.backend.now_ms());
         let (mut namespace, migration) = self.migration(name)?;
         if migration.phase != phase {
             return Err(MigrationError::Blocked(OVERTAKEN.to_owned()));
@@ -283,7 +285,7 @@ impl Migrations {
         waits: bool,
     ) -> Result<(), MigrationError> {
         let progress = self.0.progress(namespace.id).await?;
-        let is_fresh = progress.is_awaited && self.0.node.now_ms() < progress.compared_at + COMPARISON_COUNTS_MS;
+        let is_fresh = progress.is_awaited && self.0.backend.now_ms() < progress.compared_at + COMPARISON_COUNTS_MS;
         if migration.is_copied && !is_fresh {
             self.0.begin_round(namespace, migration.clone(), true).await?;
         } else if !progress.is_whole() {
@@ -380,7 +382,7 @@ impl Migrations {
         let tally = self.0.compare(&namespace, count).await?;
         let mut progress = self.0.progress(namespace.id).await?;
         (progress.compared, progress.different, progress.compared_at) =
-            (tally.seen, tally.different, self.0.node.now_ms());
+            (tally.seen, tally.different, self.0.backend.now_ms());
         self.0.save(namespace.id, &mut progress).await?;
         self.status(name).await
     }
@@ -460,7 +462,7 @@ impl Migrations {
     async fn until_known(&self, namespace: &Namespace) {
         let known = async {
             let epoch = self.0.migration_epoch(namespace.id).max(namespace.policy.moving.epoch + 1);
-            let reports = || self.0.reports_of(self.0.node.serving_regions(), namespace.id);
+            let reports = || self.0.reports_of(self.0.router.serving_regions(), namespace.id);
             while reports().await.into_values().flatten().any(|report: Report| report.epoch < epoch) {
                 tokio::time::sleep(LOOK_EVERY).await;
             }
@@ -470,7 +472,7 @@ impl Migrations {
     }
 
     fn namespace(&self, name: &str) -> Result<Namespace, MigrationError> {
-        let region = self.0.node.region();
+        let region = self.0.backend.region();
         let id = region.namespace(name)?;
         region.namespaces.get(&id).cloned().ok_or_else(|| MigrationError::None(name.to_owned()))
     }

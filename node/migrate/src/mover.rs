@@ -11,12 +11,15 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use sojourn_cluster::{
-    pipeline::admit::redaction,
-    region::{
-        RegionNode,
-        backend::{Backend, LISTS_SINCE, Unavailable},
+    backend::{
+        Backend, LISTS_SINCE, Unavailable,
+        admit::redaction,
         moving::{FENCED_MIGRATION_SINCE, Mover, MovingAnswer, MovingRequest},
     },
+    controller::ControllerGroup,
+    node::RegionNode,
+    pipeline::{Pipeline, migration::MigrationRouter, store::Store},
+    status::Reporter,
 };
 use sojourn_core::{Key, Kind, NamespaceId, RegionId, migration::Migration, policy::Policy, region::RegionState};
 use sojourn_proto::wire::{decode_all, encode};
@@ -32,7 +35,12 @@ const RETRY_AFTER_MS: u64 = 1_000;
 
 /// What moves sessions at one node.
 pub struct SessionMover {
-    pub(crate) node: RegionNode,
+    /// Sojourn's own sessions.
+    pub(crate) backend: Store,
+    pub(crate) pipeline: Pipeline,
+    pub(crate) router: Arc<MigrationRouter>,
+    pub(crate) reporter: Arc<Reporter>,
+    pub(crate) controllers: ControllerGroup,
     pub(crate) locks: SessionLocks,
     /// The namespaces that move, as they were last served.
     known: Mutex<BTreeMap<NamespaceId, Sources>>,
@@ -62,7 +70,7 @@ pub(crate) struct Served {
 pub(crate) type Sources = Arc<[Arc<Served>]>;
 
 impl SessionMover {
-    /// The mover of a node. It answers once the node knows it: see [`RegionNode::set_mover`].
+    /// The mover of a node. It answers once the node knows it: see [`MigrationRouter::set_mover`].
     pub fn new(node: RegionNode) -> Arc<Self> {
         Self::with_stores(node, SimulatedStores::new())
     }
@@ -70,9 +78,22 @@ impl SessionMover {
     /// The same with `simulated` old stores.
     pub fn with_stores(node: RegionNode, simulated: SimulatedStores) -> Arc<Self> {
         let (locks, known, gate, behind, tenures, creations) = Default::default();
-        let mover = Arc::new(Self { node, locks, known, gate, behind, tenures, creations, simulated });
+        let mover = Arc::new(Self {
+            pipeline: node.pipeline(),
+            controllers: node.controllers.group(),
+            backend: node.store,
+            router: node.migration,
+            reporter: node.reporter,
+            locks,
+            known,
+            gate,
+            behind,
+            tenures,
+            creations,
+            simulated,
+        });
         let weak: Weak<Self> = Arc::downgrade(&mover);
-        mover.node.set_mover(weak);
+        mover.router.set_mover(weak);
         mover
     }
 
@@ -81,7 +102,7 @@ impl SessionMover {
     /// # Errors
     /// The settings of one are not valid.
     pub(crate) fn sources(&self, namespace: NamespaceId) -> Result<Sources, Unavailable> {
-        let region = self.node.region();
+        let region = self.backend.region();
         let mut known = self.known.lock();
         if let Some(sources) = known.get(&namespace).filter(|sources| Arc::ptr_eq(&sources[0].region, &region)) {
             return Ok(sources.clone());
@@ -117,20 +138,20 @@ impl SessionMover {
 
     /// The old stores of all namespaces whose region this region is a primary of.
     pub(crate) fn served_here(&self) -> Vec<Arc<Served>> {
-        let region = self.node.region();
+        let region = self.backend.region();
         let all = region.namespaces.keys().flat_map(|id| self.sources(*id).unwrap_or_default().to_vec());
-        all.filter(|served| self.node.primary_regions(served.home).contains(&region.region)).collect()
+        all.filter(|served| self.router.primary_regions(served.home).contains(&region.region)).collect()
     }
 
     /// Whether the data format lets movers of different regions work together.
     pub(crate) fn is_fenced(&self) -> bool {
-        self.node.written_format() >= FENCED_MIGRATION_SINCE
+        self.backend.written_format() >= FENCED_MIGRATION_SINCE
     }
 
     /// What was found in an old store, as far as this region can have it, and without what the namespace never stores.
     pub(crate) fn taken(&self, served: &Served, found: Found) -> Found {
         match found {
-            Found::Session(session) if session.kind == Kind::List && self.node.written_format() < LISTS_SINCE => {
+            Found::Session(session) if session.kind == Kind::List && self.backend.written_format() < LISTS_SINCE => {
                 Found::Unreadable(
                     "the value is a list, which the region's data format does not support yet: run `sojourn cluster \
                      upgrade finalize`"

@@ -4,8 +4,8 @@ use crate::{mover::away, recent_writes::RecentWrites};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use sojourn_cluster::{
+    backend::Unavailable,
     pipeline::migration::primary::{MigrationPrimary, Tenure},
-    region::backend::Unavailable,
 };
 use sojourn_core::Key;
 use sojourn_stores::{Found, ScanPage, SessionStore, StoreError, StoreSettings, StoredSession, open};

@@ -6,7 +6,7 @@ use crate::{
     store_failover::read_repaired,
 };
 use futures::future::join_all;
-use sojourn_cluster::region::backend::Unavailable;
+use sojourn_cluster::backend::Unavailable;
 use sojourn_core::{Key, Op, RegionId, Stamp, ids::NEVER, migration::Phase};
 use sojourn_proto::{wire::Wire, wire_enum};
 use sojourn_stores::Found;
@@ -89,7 +89,7 @@ impl SessionMover {
     ) -> Vec<(RegionId, Result<Option<Vec<T>>, Unavailable>)> {
         let asked = sources.iter().map(|served| async move {
             let keys = Vec::from_iter(keys.iter().filter(|key| served.store.id(key).is_some()).cloned());
-            if keys.first().is_some_and(|key| self.node.is_out_of_reach(served.home, key)) {
+            if keys.first().is_some_and(|key| self.router.is_out_of_reach(served.home, key)) {
                 return (served.home, Ok(None));
             }
             (served.home, self.ask_leaders_until_answered(served.home, &keys, task).await.map(Some))

@@ -6,8 +6,8 @@
 use crate::mover::{Served, SessionMover};
 use parking_lot::Mutex;
 use sojourn_cluster::{
+    backend::{Backend, Unavailable, holding},
     pipeline::migration::primary::{CONFIRMED_MS_MAX, MigrationPrimary, Tenure},
-    region::backend::{Backend, Unavailable, holding},
 };
 use sojourn_core::{Key, RegionId, ShardId, migration::Phase};
 use std::{collections::BTreeMap, time::Duration};
@@ -59,8 +59,8 @@ impl SessionMover {
     /// # Errors
     /// [`Unavailable::POSTPONED`] if this node lacks it for one of them.
     pub(crate) fn primary(&self, served: &Served, keys: &[Key]) -> Result<MigrationPrimary, Unavailable> {
-        let shard = keys.first().map(|key| self.node.region().slots.shard(key.slot()));
-        let primary = shard.and_then(|shard| self.node.migration_primary(shard, served.home));
+        let shard = keys.first().map(|key| self.backend.region().slots.shard(key.slot()));
+        let primary = shard.and_then(|shard| self.router.migration_primary(shard, served.home));
         let primary = primary.ok_or(Unavailable::POSTPONED)?;
         keys.iter().try_for_each(|key| primary.check(key)).map(|()| primary)
     }
@@ -94,8 +94,8 @@ impl SessionMover {
 
     /// Periodic work, so that the wait is usually over before a request comes.
     pub(crate) fn observe_tenures(&self, served: &Served) {
-        for shard in holding(&self.node.region().slots) {
-            self.node.migration_primary(shard, served.home).map(|primary| self.tenures.observe(&primary));
+        for shard in holding(&self.backend.region().slots) {
+            self.router.migration_primary(shard, served.home).map(|primary| self.tenures.observe(&primary));
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::{mover::SessionMover, questions::Tally};
 use serde::{Deserialize, Serialize};
-use sojourn_cluster::region::backend::{Backend, Unavailable};
+use sojourn_cluster::backend::{Backend, Unavailable};
 use sojourn_core::{
     Answer, Command, Condition, Expiry, Fields, Key, NamespaceId, Op, Projection, Query, Stamp, migration::PROGRESS,
 };
@@ -146,7 +146,7 @@ impl SessionMover {
     }
 
     pub(crate) async fn save(&self, namespace: NamespaceId, progress: &mut Progress) -> Result<(), Unavailable> {
-        progress.saved_at = self.node.now_ms();
+        progress.saved_at = self.backend.now_ms();
         let value = serde_json::to_vec(progress).unwrap_or_default().into();
         let op = Op::Set { value, expiry: Expiry::Never, condition: Condition::Always, get: false, owner: None };
         self.write_progress("job", namespace, op).await
@@ -160,7 +160,7 @@ impl SessionMover {
 
     /// Notes that a session was found in the old store only.
     pub(crate) async fn note_fallback(&self, key: &Key) {
-        let now = self.node.now_ms().to_string().into_bytes();
+        let now = self.backend.now_ms().to_string().into_bytes();
         let op = Op::HashSet { fields: Fields::from_pairs([(FALLBACK.into(), now.into())]), only_new: false };
         // The gate to phase 5 would open early if this were lost, so it is waited for.
         if let Err(error) = self.write_progress("fallback", key.namespace(), op).await {
@@ -176,7 +176,7 @@ impl SessionMover {
     }
 
     pub(crate) async fn note_refused(&self, key: &Key, reason: &str) -> Result<(), Unavailable> {
-        let session = self.node.region().mint_key.pseudonym(key.namespace(), key.id());
+        let session = self.backend.region().mint_key.pseudonym(key.namespace(), key.id());
         tracing::warn!(
             session,
             reason,
@@ -198,9 +198,9 @@ impl SessionMover {
         let Some(key) = place(kind, namespace) else { return Ok(Fields::new()) };
         // Unlike an ordinary read, this one does not look for an unknown key in all regions, any of which may be down.
         let query = Query::GetAtHome { key: key.clone(), projection: Projection::Whole };
-        let view = match self.node.read_one(None, query).await? {
+        let view = match self.backend.read_one(None, query).await? {
             Answer::Seen { view, .. } => view,
-            _elsewhere => self.node.read_session(key, Projection::Whole).await?,
+            _elsewhere => self.backend.read_session(key, Projection::Whole).await?,
         };
         Ok(view.map_or_else(Fields::new, |view| view.fields))
     }

@@ -7,7 +7,7 @@ use crate::{
     survey::Survey,
 };
 use futures::future::{BoxFuture, join_all};
-use sojourn_cluster::region::backend::{Backend, Unavailable};
+use sojourn_cluster::backend::{Backend, Unavailable};
 use sojourn_core::{Key, NamespaceId, NodeId, RegionId};
 use sojourn_proto::{
     wire::{decode_all, encode},
@@ -221,7 +221,7 @@ impl SessionMover {
                     .map_or_else(|_| late("writes in flight"), |drained| drained.map_or_else(failed, |()| Reply::Done))
             }
             Question::CatchUp => {
-                let caught_up = tokio::time::timeout(WAIT_MAX, self.node.until_replicated()).await;
+                let caught_up = tokio::time::timeout(WAIT_MAX, self.router.until_replicated()).await;
                 caught_up.map_or_else(|_| late("replication from other regions"), |()| Reply::Done)
             }
             Question::Check { store } => {
@@ -251,7 +251,7 @@ impl SessionMover {
 
     /// The number of the last change of a migration that this node knows.
     pub(crate) fn migration_epoch(&self, namespace: NamespaceId) -> u64 {
-        self.node.region().namespaces.get(&namespace).map_or(0, |namespace| namespace.policy.moving.epoch)
+        self.backend.region().namespaces.get(&namespace).map_or(0, |namespace| namespace.policy.moving.epoch)
     }
 
     /// Asks the mover of a node.
@@ -259,7 +259,7 @@ impl SessionMover {
     /// # Errors
     /// It does not answer, or says why it cannot.
     pub(crate) async fn ask(&self, node: NodeId, question: &Question) -> Result<Reply, String> {
-        let answer = self.node.ask_mover(node, &encode(question), question.timeout()).await;
+        let answer = self.router.ask_mover(node, &encode(question), question.timeout()).await;
         decoded(&answer.ok_or("the node is not responding")?)
     }
 
@@ -273,14 +273,14 @@ impl SessionMover {
                 "it can be asked after `sojourn cluster upgrade finalize`; until then, use a node there".to_owned()
             );
         }
-        let answer = self.node.ask_mover_in(region, encode(question), question.timeout() + WAN_TIMEOUT).await;
+        let answer = self.router.ask_mover_in(region, encode(question), question.timeout() + WAN_TIMEOUT).await;
         decoded(&answer.map_err(|error| error.to_string())?)
     }
 
     /// Asks all nodes of these regions.
     pub(crate) async fn ask_all(&self, regions: &BTreeSet<RegionId>, question: &Question) -> Replies {
         let asked = regions.iter().map(|region| async move {
-            if *region == self.node.region().region {
+            if *region == self.backend.region().region {
                 return self.ask_region(question).await;
             }
             let failed = |reason| Replies::from([(self.region_label(*region), Err(reason))]);
@@ -292,7 +292,7 @@ impl SessionMover {
         });
         // Nodes of different regions may have the same name, and a failure must not get lost.
         let mut replies = Vec::from_iter(join_all(asked).await.into_iter().zip(regions));
-        replies.sort_by_key(|(_, region)| **region != self.node.region().region);
+        replies.sort_by_key(|(_, region)| **region != self.backend.region().region);
         let mut all = Replies::new();
         for (node, reply, region) in
             replies.into_iter().flat_map(|(of, region)| of.into_iter().map(move |(node, reply)| (node, reply, region)))
@@ -306,7 +306,7 @@ impl SessionMover {
     /// Asks all nodes of this region. Boxed, because this node answers by [`Self::reply`].
     fn ask_region<'a>(&'a self, question: &'a Question) -> BoxFuture<'a, Replies> {
         Box::pin(async move {
-            let region = self.node.region();
+            let region = self.backend.region();
             let asked = region
                 .members
                 .values()
@@ -320,7 +320,7 @@ impl SessionMover {
     }
 
     pub(crate) fn region_name(&self, region: RegionId) -> String {
-        let name = self.node.world().and_then(|world| Some(world.regions.get(&region)?.name.clone()));
+        let name = self.backend.world().and_then(|world| Some(world.regions.get(&region)?.name.clone()));
         name.unwrap_or_else(|| region.0.to_string())
     }
 }

@@ -11,12 +11,10 @@ use crate::{
 };
 use futures::stream::{StreamExt, iter};
 use sojourn_cluster::{
+    backend::{Backend, Read, Unavailable, asking, holding, only},
+    controller::{Controller, Next, Schedule, StepResult},
     pipeline::migration::primary::MigrationPrimary,
-    region::{
-        asking,
-        backend::{Backend, Read, Unavailable, holding, only},
-        remote::ForwardScope,
-    },
+    routing::ForwardScope,
 };
 use sojourn_core::{
     Answer, Command, Key, Op, Projection, Query, RegionId, ShardId, Stamp, View,
@@ -30,7 +28,6 @@ use std::{
     sync::Weak,
     time::Duration,
 };
-use tokio::time::timeout;
 
 /// How many sessions are written to the old store at the same time.
 pub(crate) const WRITES_AT_ONCE: usize = 32;
@@ -85,7 +82,7 @@ impl SessionMover {
         let (own_keys, found): (Vec<_>, Vec<_>) = found.into_iter().unzip();
         let own = self.own(primary, served, &own_keys).await?;
         let (mut copies, mut ended, mut returned, mut absent) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        let (mut differing, mut is_believed, now) = (Vec::new(), None, self.node.now_ms());
+        let (mut differing, mut is_believed, now) = (Vec::new(), None, self.backend.now_ms());
         let is_switched = served.migration.phase >= Phase::Switched;
         for (own, found) in own.into_iter().zip(found) {
             let Own { key, session, is_known } = own;
@@ -170,7 +167,7 @@ impl SessionMover {
         found: impl IntoIterator<Item = (Key, Option<StoredSession>)>,
         replace: bool,
     ) -> Result<Vec<(Key, Op)>, Unavailable> {
-        let now = self.node.now_ms();
+        let now = self.backend.now_ms();
         let view =
             |stored: &StoredSession| conversion::view(&conversion::record(stored, now, &served.policy, served.home));
         let views = found.into_iter().filter_map(|(key, found)| Some((key, view(&found?)?))).collect();
@@ -188,8 +185,8 @@ impl SessionMover {
         let users = views.iter().filter_map(|(_, view)| view.owner.as_ref()).map(|owner| owner.user.clone());
         let users: BTreeSet<Box<[u8]>> = users.filter(|user| !user.is_empty()).collect();
         if !users.is_empty() {
-            let asked = users.iter().map(|user| (asking::shard_of_user(&self.node, user), user.clone())).collect();
-            let epochs = asking::epochs(&self.node, views[0].0.namespace(), asked).await?;
+            let asked = users.iter().map(|user| (asking::shard_of_user(&self.backend, user), user.clone())).collect();
+            let epochs = asking::epochs(&self.backend, views[0].0.namespace(), asked).await?;
             let epochs: BTreeMap<Box<[u8]>, u64> = users.into_iter().zip(epochs).collect();
             for owner in views.iter_mut().filter_map(|(_, view)| view.owner.as_mut()) {
                 owner.revocation_epoch = epochs.get(&owner.user).copied().unwrap_or_default();
@@ -237,28 +234,17 @@ impl SessionMover {
     /// Removes notes that are followed up. What fails is found by the next look.
     pub(crate) fn remove(&self, notes: &[Note]) -> impl Future<Output = ()> + Send + use<> {
         let removals: Vec<_> = notes.iter().map(Note::removal).collect();
-        let removed = self.node.write_within(ForwardScope::World, removals);
+        let removed = self.backend.write_within(ForwardScope::World, removals);
         async move { drop(removed.await) }
-    }
-
-    /// Follows up the notes in the shards that this node leads, until the mover is gone.
-    pub(crate) async fn run_notes(mover: Weak<Self>) {
-        loop {
-            let Some(now) = mover.upgrade() else { return };
-            let _woken = timeout(LOOK_EVERY, now.behind.notified()).await;
-            if let Err(error) = now.follow_up_all(false).await {
-                tracing::debug!(%error, "failed to write pending sessions to the old store; will retry");
-            }
-        }
     }
 
     /// Follows up the notes in all shards that this node leads. With `is_held` nobody writes meanwhile, so there is no need to
     /// leave out those that somebody works on.
     pub(crate) async fn follow_up_all(&self, is_held: bool) -> Result<(), Unavailable> {
         let homes = BTreeSet::from_iter(self.served_here().iter().map(|served| served.home));
-        let is_led = |shard: &ShardId| homes.iter().any(|home| self.node.migration_primary(*shard, *home).is_some());
+        let is_led = |shard: &ShardId| homes.iter().any(|home| self.router.migration_primary(*shard, *home).is_some());
         let mut followed_up = Ok(());
-        for shard in holding(&self.node.region().slots).into_iter().filter(is_led) {
+        for shard in holding(&self.backend.region().slots).into_iter().filter(is_led) {
             followed_up = followed_up.and(self.follow_up(shard, is_held).await);
             // Also a write without a note must arrive before the old store answers again.
             if is_held && self.is_new_leader(shard) {
@@ -270,7 +256,7 @@ impl SessionMover {
 
     fn is_new_leader(&self, shard: ShardId) -> bool {
         self.served_here().iter().any(|served| {
-            self.node.migration_primary(shard, served.home).is_some_and(|it| self.may_be_overtaken(&it, served, &[]))
+            self.router.migration_primary(shard, served.home).is_some_and(|it| self.may_be_overtaken(&it, served, &[]))
         })
     }
 
@@ -280,7 +266,7 @@ impl SessionMover {
         loop {
             let query =
                 Query::Scan { namespace: NOTES, filter: filter.clone(), from, count: NOTES_AT_ONCE, until: None };
-            let page = self.node.read_directly(vec![Read { shard: Some(shard), query }]).await;
+            let page = self.backend.read_directly(vec![Read { shard: Some(shard), query }]).await;
             let Answer::Page { lines, next } = only(page)? else { return Ok(()) };
             let written: Vec<(Key, Stamp)> =
                 lines.iter().filter_map(|line| Some((Key::new(NOTES, &line.id).ok()?, line.view.written))).collect();
@@ -298,8 +284,8 @@ impl SessionMover {
             shard: None,
             query: Query::Get { key: key.clone(), projection: Projection::Whole },
         };
-        let answers = self.node.read_directly(written.iter().map(read).collect()).await;
-        let now = self.node.now_ms();
+        let answers = self.backend.read_directly(written.iter().map(read).collect()).await;
+        let now = self.backend.now_ms();
         let mut by_store: BTreeMap<_, Vec<Note>> = BTreeMap::new();
         for ((at, written), answer) in written.into_iter().zip(answers) {
             // The note of an unreachable region must not hold up the others.
@@ -344,5 +330,32 @@ impl SessionMover {
             self.remove(&logouts).await;
         }
         Ok(())
+    }
+}
+
+/// Follows up the notes in the shards that this node leads.
+pub(crate) struct WriteBack {
+    pub mover: Weak<SessionMover>,
+}
+
+impl Controller for WriteBack {
+    const NAME: &'static str = "old_store_write_back";
+
+    fn schedule(&self) -> Schedule {
+        Schedule::every(LOOK_EVERY).delayed().long_running()
+    }
+
+    async fn wake(&mut self) {
+        if let Some(mover) = self.mover.upgrade() {
+            mover.behind.notified().await;
+        }
+    }
+
+    async fn step(&mut self) -> StepResult {
+        let Some(mover) = self.mover.upgrade() else { return Ok(Next::Done) };
+        mover.follow_up_all(false).await.inspect_err(|error| {
+            tracing::debug!(%error, "failed to write pending sessions to the old store; will retry");
+        })?;
+        Ok(Next::Scheduled)
     }
 }

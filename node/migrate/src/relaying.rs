@@ -6,11 +6,8 @@ use crate::{
     mover::{Served, SessionMover, away},
 };
 use sojourn_cluster::{
-    pipeline::migration::primary::MigrationPrimary,
-    region::{
-        backend::{Backend, Unavailable},
-        relocation::migrating_rename::Intent,
-    },
+    backend::{Backend, Unavailable},
+    pipeline::{migrating_rename::Intent, migration::primary::MigrationPrimary},
 };
 use sojourn_core::{
     Command, Key, Life, Op, Outcome, Projection, Record, Request, State,
@@ -51,14 +48,14 @@ impl SessionMover {
         may_be_shared: bool,
     ) -> Result<Relayed, Unavailable> {
         self.wait_for_predecessor(primary, served, keys).await;
-        if let Some(outcome) = self.node.earlier_outcome(&command) {
+        if let Some(outcome) = self.router.earlier_outcome(&command) {
             return Ok(outcome.into());
         }
         let found = self.fetch(primary, served, keys).await?;
         let (outcome, changes) = self.apply(served, &command, keys.iter().cloned().zip(found).collect(), may_be_shared);
         let renames = renames(&command, &changes);
         for intent in &renames {
-            intent.save(&self.node).await?;
+            intent.save(&self.backend).await?;
         }
         let mut notes = self.copy(primary, served, &changes).await?;
         // A session that is renamed must not end under its old id before it is under the new one.
@@ -74,7 +71,7 @@ impl SessionMover {
             primary.check(&keys[0])?;
         }
         for intent in &renames {
-            intent.remove(&self.node).await.map_err(|_| interrupted())?;
+            intent.remove(&self.backend).await.map_err(|_| interrupted())?;
         }
         let outcome = restated(outcome, changes.first());
         if may_be_shared && !ended.is_empty() {
@@ -84,7 +81,7 @@ impl SessionMover {
         if !notes.is_empty() {
             drop(spawn(self.remove(&notes)));
         }
-        self.node.remember_outcome(&command.key, command.request, &outcome).await;
+        self.router.remember_outcome(&command.key, command.request, &outcome).await;
         Ok(outcome.into())
     }
 
@@ -96,7 +93,7 @@ impl SessionMover {
         found: Vec<(Key, Option<StoredSession>)>,
         may_be_shared: bool,
     ) -> (Outcome, Vec<Change>) {
-        let now = self.node.now_ms();
+        let now = self.backend.now_ms();
         let sessions = found.iter().filter_map(|(key, found)| {
             Some((key.clone(), conversion::record(found.as_ref()?, now, &served.policy, served.home)))
         });
@@ -168,7 +165,7 @@ impl SessionMover {
     /// Writes an empty session of a new incarnation, so that its tombstone wins over any copy that a former primary returns with.
     fn placeholder(&self, served: &Served) -> Option<Op> {
         let record =
-            conversion::record(&StoredSession::value([], None), self.node.now_ms(), &served.policy, served.home);
+            conversion::record(&StoredSession::value([], None), self.backend.now_ms(), &served.policy, served.home);
         Some(Op::CopyIn { view: Box::new(conversion::view(&record)?), replace: true })
     }
 }

@@ -9,7 +9,11 @@ use futures::{
     future::join_all,
     stream::{StreamExt, iter},
 };
-use sojourn_cluster::{pipeline::migration::primary::MigrationPrimary, region::backend::Unavailable};
+use sojourn_cluster::{
+    backend::Unavailable,
+    controller::{Controller, Next, Schedule, StepResult},
+    pipeline::migration::primary::MigrationPrimary,
+};
 use sojourn_core::{Key, migration::Phase};
 use sojourn_stores::{Found, StoreError, StoredSession};
 use std::{slice, sync::Weak, time::Duration};
@@ -17,21 +21,31 @@ use std::{slice, sync::Weak, time::Duration};
 /// How often each node asks which server it talks to.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-impl SessionMover {
-    /// Follows the servers of all old stores until the mover is gone.
-    pub(crate) async fn run_store_failovers(mover: Weak<Self>) {
-        loop {
-            tokio::time::sleep(LOOK_EVERY).await;
-            let Some(mover) = mover.upgrade() else { return };
-            let served = mover.served_here();
-            for error in
-                join_all(served.iter().map(|it| mover.follow_server(it))).await.into_iter().filter_map(Result::err)
-            {
-                tracing::debug!(%error, "cannot check the old store for a failover; will retry");
-            }
-        }
+/// Follows the servers of all old stores.
+pub(crate) struct StoreFailover {
+    pub mover: Weak<SessionMover>,
+}
+
+impl Controller for StoreFailover {
+    const NAME: &'static str = "old_store_failover";
+
+    fn schedule(&self) -> Schedule {
+        Schedule::every(LOOK_EVERY).delayed()
     }
 
+    async fn step(&mut self) -> StepResult {
+        let Some(mover) = self.mover.upgrade() else { return Ok(Next::Done) };
+        let (served, mut result) = (mover.served_here(), Ok(Next::Scheduled));
+        for error in join_all(served.iter().map(|it| mover.follow_server(it))).await.into_iter().filter_map(Result::err)
+        {
+            tracing::debug!(%error, "cannot check the old store for a failover; will retry");
+            result = Err(error.into());
+        }
+        result
+    }
+}
+
+impl SessionMover {
     async fn follow_server(&self, served: &Served) -> Result<(), Unavailable> {
         self.observe_tenures(served);
         let Some(server) = served.store.call(|store| store.server_id()).await.map_err(away)? else { return Ok(()) };

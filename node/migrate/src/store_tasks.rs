@@ -6,7 +6,7 @@ use crate::{
     mover::{Served, SessionMover, away},
     questions::Question,
 };
-use sojourn_cluster::region::backend::{Backend, Unavailable};
+use sojourn_cluster::backend::{Backend, Unavailable};
 use sojourn_proto::{
     wire::{Wire, encode},
     wire_enum,
@@ -44,12 +44,12 @@ wire_enum!(StoreTask {
 impl SessionMover {
     /// Has a task carried out at an old store. `T` is what the task answers.
     pub(crate) async fn at_store<T: Wire>(&self, served: &Served, task: StoreTask) -> Result<T, Unavailable> {
-        let (namespace, home, primaries) = (served.namespace, served.home, self.node.primary_regions(served.home));
-        let done = if !served.migration.has_several_stores() || primaries.contains(&self.node.region().region) {
+        let (namespace, home, primaries) = (served.namespace, served.home, self.router.primary_regions(served.home));
+        let done = if !served.migration.has_several_stores() || primaries.contains(&self.backend.region().region) {
             self.carry_out(served, task).await
         } else {
             let primary =
-                primaries.first().ok_or_else(|| Unavailable::not_acting(home, self.node.world().as_deref()))?;
+                primaries.first().ok_or_else(|| Unavailable::not_acting(home, self.backend.world().as_deref()))?;
             results(self.ask_abroad(*primary, &Question::AtStore { namespace, home, task }).await)
         };
         decoded(&done?)?.pop().ok_or(Unavailable::Loading)

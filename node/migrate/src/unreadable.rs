@@ -5,7 +5,7 @@ use crate::{
     store_tasks::StoreTask,
 };
 use serde::{Deserialize, Serialize};
-use sojourn_cluster::region::backend::Unavailable;
+use sojourn_cluster::backend::Unavailable;
 use sojourn_core::{Key, NamespaceId};
 use sojourn_proto::wire_struct;
 use sojourn_stores::Found;

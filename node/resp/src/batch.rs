@@ -18,7 +18,7 @@ use super::{
     slow_log,
 };
 use futures::future::{BoxFuture, join_all};
-use sojourn_cluster::region::backend::Read;
+use sojourn_cluster::backend::Read;
 use sojourn_core::{Answer, Command, Key};
 use std::{
     collections::BTreeSet,

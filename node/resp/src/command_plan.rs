@@ -6,7 +6,7 @@
 
 use super::{drafting::Decision, error::Error, reply::Reply, scripting::Invocation, session::Session, stats::Stats};
 use futures::future::BoxFuture;
-use sojourn_cluster::region::backend::{Read, Unavailable};
+use sojourn_cluster::backend::{Read, Unavailable};
 use sojourn_core::{Answer, Command, Key, Kind, Outcome, Projection, Query, View};
 
 /// The most sessions read in one call. All of them are in memory at the same time.

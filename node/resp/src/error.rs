@@ -2,7 +2,7 @@
 //! for conditions that only Sojourn has.
 
 use super::args::Args;
-use sojourn_cluster::region::backend::Unavailable;
+use sojourn_cluster::backend::Unavailable;
 use sojourn_core::{KeyError, Refusal};
 use std::{borrow::Cow, fmt::Write};
 

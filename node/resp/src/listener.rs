@@ -7,7 +7,7 @@ use super::{
     server::{RespOptions, Server},
 };
 use futures::future::BoxFuture;
-use sojourn_cluster::region::backend::Backend;
+use sojourn_cluster::backend::Backend;
 use sojourn_consensus::certificates::Protocol;
 use sojourn_gateway::{access::AddressPlace, client_stream::ClientStream, turn_away::turn_away};
 use std::{net::SocketAddr, sync::Arc, time::Duration};

@@ -1,4 +1,4 @@
-//! Takes commands through the pipeline's [admit stage](sojourn_cluster::pipeline::admit), and puts its verdicts into Redis errors.
+//! Takes commands through the pipeline's [admit stage](sojourn_cluster::backend::admit), and puts its verdicts into Redis errors.
 
 use super::{
     args::Args,
@@ -8,13 +8,13 @@ use super::{
     session::SelectedNamespace,
 };
 use serde_json::Value;
-use sojourn_cluster::{
-    api::json,
-    pipeline::admit::{
+use sojourn_cluster::backend::{
+    admit::{
         Exceeds,
         ids::{BadId, check_ids, for_each_created},
         quota::check_full,
     },
+    json,
 };
 use sojourn_core::{Command, Fields, Key, Op, Owner, Projection, Rules};
 use sojourn_gateway::notation::show_size;

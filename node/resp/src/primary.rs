@@ -6,7 +6,7 @@
 use super::{commands::place, server::Server};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use sojourn_cluster::region::backend::Topology;
+use sojourn_cluster::backend::Topology;
 use sojourn_core::region::Member;
 use std::collections::BTreeSet;
 

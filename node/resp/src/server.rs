@@ -7,8 +7,8 @@ use super::{
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use sojourn_cluster::{
+    backend::{Backend, Read, Topology},
     drafting::Queues,
-    region::backend::{Backend, Read, Topology},
 };
 use sojourn_core::{Key, Projection, Query, ShardId, View, policy::Namespace, region::Member};
 use sojourn_gateway::{

@@ -11,10 +11,7 @@ use super::{
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
-use sojourn_cluster::region::{
-    backend::{Backend, Topology},
-    subscribers,
-};
+use sojourn_cluster::backend::{Backend, Topology, subscribers};
 use sojourn_consensus::shard::Notice;
 use sojourn_core::{NamespaceId, glob};
 use std::{

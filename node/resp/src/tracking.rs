@@ -21,7 +21,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use sojourn_cluster::{
     api::Horizon,
-    region::backend::{Backend, Topology},
+    backend::{Backend, Topology},
 };
 use sojourn_core::{Body, Command, Event, Fields, Key, Life, NamespaceId, Op, Record, RegionId, ShardId};
 use std::{
@@ -315,7 +315,7 @@ fn invalid(key: Option<&Key>) -> Arc<Push> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sojourn_cluster::region::backend::ShardPlace;
+    use sojourn_cluster::backend::ShardPlace;
     use sojourn_core::{NodeId, region::RegionState};
 
     #[test]

@@ -24,7 +24,7 @@ use super::{
     session::SelectedNamespace,
     writer::renew_epochs,
 };
-use sojourn_cluster::region::backend::{Backend, Unavailable};
+use sojourn_cluster::backend::{Backend, Unavailable};
 use sojourn_core::{Answer, Command, Key, Op, Outcome, Query, Refusal, Version, answer_room::AnswerRoom};
 use std::{collections::BTreeSet, sync::Arc, time::Instant};
 

@@ -3,7 +3,7 @@
 use super::{
     call::Call, command_plan::unexpected, error::Error, namespace_policy, server::Server, session::SelectedNamespace,
 };
-use sojourn_cluster::region::backend::Read;
+use sojourn_cluster::backend::Read;
 use sojourn_core::{Answer, Command, Key, Op, Outcome, Projection, Query, Version, View};
 use std::sync::Arc;
 

@@ -4,11 +4,11 @@ use super::{consent::ConsentArgs, machine::now_ms, output};
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use sojourn_cluster::{
-    region::membership::{
+    control::read_cached_state,
+    membership::{
         identity::{DataDirectory, Expected, NodeIdentity},
         recovery::{Fate, Survivor},
     },
-    world::control::read_cached_state,
 };
 use sojourn_core::{NodeId, control::Phase, placement::GroupName, region::RegionState};
 use sojourn_gateway::notation::about;

@@ -96,7 +96,7 @@ pub fn lone_areas<'a>(areas: impl IntoIterator<Item = (&'a String, &'a Vec<Strin
 #[cfg(test)]
 pub mod tests {
     use super::*;
-    use sojourn_cluster::world::control::{Figures, View};
+    use sojourn_cluster::control::{Figures, View};
     use sojourn_core::{
         RegionId,
         control::{ControlCommand, ControlState, sample_world},

@@ -1,7 +1,7 @@
 //! The configuration of how new sessions get their home region.
 
 use super::{Fault, Source};
-use sojourn_cluster::world::routing::home_choice::{DefaultRegion, HomeOptions};
+use sojourn_cluster::geo::home_choice::{DefaultRegion, HomeOptions};
 use sojourn_core::routing::Countries;
 use std::path::PathBuf;
 

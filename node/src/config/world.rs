@@ -6,7 +6,7 @@ use super::{
 };
 use hmac::{Hmac, Mac};
 use sha2::Sha256;
-use sojourn_cluster::world::Neighbour;
+use sojourn_cluster::rpc::directory::Neighbour;
 use sojourn_consensus::peers::OutboundProxy;
 use sojourn_core::{
     RegionId,

@@ -14,7 +14,7 @@ use crate::config::NodeConfig;
 use anyhow::Context;
 use futures::{StreamExt, stream::FuturesUnordered};
 use sojourn_admin::Endpoint;
-use sojourn_cluster::region::membership::{
+use sojourn_cluster::membership::{
     identity::{DataDirectory, Expected, IdentityError, NodeIdentity},
     rebuild::{NotRebuilt, ask_for_marks},
 };

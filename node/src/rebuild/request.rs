@@ -2,7 +2,7 @@
 
 use super::RebuildNote;
 use crate::config::NodeConfig;
-use sojourn_cluster::region::{RegionNode, backend::Backend};
+use sojourn_cluster::{backend::Backend, node::RegionNode};
 use std::{collections::BTreeSet, env, os::unix::process::CommandExt, process::Command};
 
 /// The hidden flags of `sojourn serve` that carry a request.
@@ -22,7 +22,7 @@ pub struct RebuildRequest {
 impl RebuildRequest {
     /// The request of a running node.
     pub fn of_running(node: &RegionNode, reason: &str) -> Self {
-        let (region, this) = (node.region(), node.identity().2);
+        let (region, this) = (node.store.region(), node.host.identity().2);
         let others = region.members.values().filter(|member| member.id != this);
         Self { reason: reason.to_owned(), peers: others.map(|member| member.addresses.peers.clone()).collect() }
     }

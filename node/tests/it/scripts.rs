@@ -5,7 +5,7 @@ use crate::{
     wire::{Client, bulk, request, shown},
 };
 use futures::future::join_all;
-use sojourn_cluster::region::backend::REQUEST_TIMEOUT;
+use sojourn_cluster::backend::REQUEST_TIMEOUT;
 use sojourn_test_kit::{
     cluster::in_process::{NODES, Region},
     in_one_of,

@@ -7,11 +7,9 @@ use crate::wire;
 use parking_lot::Mutex;
 use sojourn_client::{Client, NewSession, Patch, SessionId};
 use sojourn_cluster::{
+    backend::{Backend, REQUEST_TIMEOUT},
+    node::RegionNode,
     pipeline::encode::Keys,
-    region::{
-        RegionNode,
-        backend::{Backend, REQUEST_TIMEOUT},
-    },
 };
 use sojourn_core::{
     policy::{Envelope, Policy},
@@ -94,7 +92,7 @@ async fn sealed_sessions_are_nowhere_to_be_read() {
 
     // Only those who need the key are refused.
     let other = fs::read_to_string(files.join("keys-1")).expect("a ring").replace("second", "other");
-    region.node(0).key_ring().replace(Keys::parse(&other).expect("a ring"));
+    region.node(0).codec.key_ring().replace(Keys::parse(&other).expect("a ring"));
     let mut resp = wire::Client::connect(region.resp(0)).await;
     let error = resp.ask("GET text").await;
     assert!(error.starts_with("-ERR") && error.contains("`second`") && error.contains("sealing.keys"), "{error}");
@@ -200,14 +198,14 @@ async fn rotate(region: &Region, files: &Path) {
     keys_new(&files.join("keys-1"), "second").await;
     let copy = |node: usize| fs::copy(files.join("keys-1"), files.join(format!("keys-{node}"))).expect("copied");
     copy(2);
-    let has_both = |at: usize| region.node(at).key_ring().keys().marks().len() == 2;
+    let has_both = |at: usize| region.node(at).codec.key_ring().keys().marks().len() == 2;
     eventually("two nodes have the second key", async || has_both(0) && has_both(1)).await;
     assert_eq!(sealing_key(region.node(0)), "first", "the third node could not read what the second key encrypts");
     copy(3);
-    let needs = |at: usize, key: &str| region.node(at).node_status().sealing.sessions.contains_key(key);
+    let needs = |at: usize, key: &str| region.node(at).reporter.node_status().sealing.sessions.contains_key(key);
     eventually("the second key encrypts", async || (0..3).all(|at| sealing_key(region.node(at)) == "second")).await;
     eventually("nothing needs the first key", async || {
-        let is_done = (0..3).all(|at| region.node(at).node_status().sealing.is_done);
+        let is_done = (0..3).all(|at| region.node(at).reporter.node_status().sealing.is_done);
         is_done && (0..3).all(|at| !needs(at, "first")) && (0..3).any(|at| needs(at, "second"))
     })
     .await;
@@ -215,11 +213,11 @@ async fn rotate(region: &Region, files: &Path) {
     counting.await.expect("every number came once");
     let text = fs::read_to_string(files.join("keys-1")).expect("a ring");
     let second = text.lines().next().expect("the new key");
-    (0..3).for_each(|at| region.node(at).key_ring().replace(Keys::parse(second).expect("a ring")));
+    (0..3).for_each(|at| region.node(at).codec.key_ring().replace(Keys::parse(second).expect("a ring")));
 }
 
 fn sealing_key(node: &RegionNode) -> String {
-    node.region().namespaces[&DEFAULT_NAMESPACE].policy.envelope.key.clone()
+    node.store.region().namespaces[&DEFAULT_NAMESPACE].policy.envelope.key.clone()
 }
 
 async fn keys_new(file: &Path, name: &str) {

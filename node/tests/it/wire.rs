@@ -1,6 +1,6 @@
 //! A client that sees raw bytes, so that tests notice what a library would smooth over.
 
-use sojourn_cluster::region::backend::REQUEST_TIMEOUT;
+use sojourn_cluster::backend::REQUEST_TIMEOUT;
 use sojourn_core::policy::Policy;
 use sojourn_test_kit::cluster::in_process::{NODES, Region};
 use std::{

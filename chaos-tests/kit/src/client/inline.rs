@@ -2,7 +2,7 @@
 
 use super::transient::{PAUSE, is_retryable, is_unavailable};
 use crate::{PATIENCE, cluster::Cluster, until_found, until_seen};
-use sojourn_cluster::region::backend::REQUEST_TIMEOUT;
+use sojourn_cluster::backend::REQUEST_TIMEOUT;
 use std::{
     io::{BufRead, BufReader, Write},
     net::TcpStream,

@@ -102,7 +102,7 @@ pub async fn until_available<T, E: Display>(mut call: impl AsyncFnMut() -> Resul
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sojourn_cluster::region::backend::Unavailable;
+    use sojourn_cluster::backend::Unavailable;
 
     #[test]
     fn the_list_matches_the_servers_messages() {

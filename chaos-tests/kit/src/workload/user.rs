@@ -12,7 +12,7 @@ use crate::{
 };
 use anyhow::{bail, ensure};
 use parking_lot::Mutex;
-use sojourn_cluster::region::backend::REQUEST_TIMEOUT;
+use sojourn_cluster::backend::REQUEST_TIMEOUT;
 use std::{
     collections::BTreeSet,
     mem,

@@ -12,8 +12,7 @@ use crate::{
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use sojourn_cluster::{
-    region::backend::Backend,
-    world::{Neighbour, StreamBounds, control::ControlOptions},
+    backend::Backend, control::ControlOptions, replication::StreamBounds, rpc::directory::Neighbour,
 };
 use sojourn_consensus::peers::{
     RemoteRoster,
@@ -159,7 +158,7 @@ impl Cluster {
     async fn configure(&self, scenario: &Scenario) -> Option<()> {
         let running = self.running(Node::default())?;
         if scenario.is_ack_geo {
-            let namespace = running.node.region().namespaces.get(&NamespaceId(0))?.clone();
+            let namespace = running.node.store.region().namespaces.get(&NamespaceId(0))?.clone();
             let policy = Box::new(Policy { ack_regions: 1, ..namespace.policy });
             running.propose(ControlCommand::SetNamespace { name: namespace.name, over: None, policy }).await?.ok()?;
         }

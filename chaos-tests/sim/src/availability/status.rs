@@ -7,7 +7,7 @@ use super::{
     scenario::{Fault, Node, REGIONS, seconds},
 };
 use sojourn_admin::api::{RegionStatus, Regions};
-use sojourn_cluster::world::control::Figures;
+use sojourn_cluster::control::Figures;
 use std::time::Duration;
 
 /// How long the status may take to show that a node or region is silent.

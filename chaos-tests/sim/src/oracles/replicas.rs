@@ -79,7 +79,7 @@ pub fn restored(state: &State) -> State {
 pub fn compare(world: &World, shard: ShardId, holders: &[usize], right: &State, findings: &mut Findings) {
     let (name, right) = (&world.seat.name, Picture::of(right));
     for &number in holders {
-        let Some(sessions) = world.running(number).and_then(|running| running.node.sessions(shard)) else {
+        let Some(sessions) = world.running(number).and_then(|running| running.node.host.sessions(shard)) else {
             findings.report(format!("node {number} of {name} does not serve {shard:?} after the heal"));
             continue;
         };

@@ -7,7 +7,7 @@ use super::Regions;
 use crate::{clock::until, world::World};
 use parking_lot::Mutex;
 use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
-use sojourn_cluster::world::control::NotAgreed;
+use sojourn_cluster::control::NotAgreed;
 use sojourn_core::{
     Key, Life, NamespaceId, Record, RegionId,
     control::{ControlCommand, ControlState, Stage},
@@ -141,7 +141,7 @@ impl Audit {
 /// The living sessions in the replicas of a node that are at home in another area, entries of the journal included.
 pub fn of_other_areas(world: &World, node: usize) -> Vec<Find> {
     let Some(running) = world.running(node) else { return Vec::new() };
-    let replicas = world.shards().filter_map(|shard| running.node.sessions(shard));
+    let replicas = world.shards().filter_map(|shard| running.node.host.sessions(shard));
     let found = replicas.map(|replica| {
         replica.audit(|state| {
             let all = state.records(None).filter(|(key, record)| is_pinned(key, record));

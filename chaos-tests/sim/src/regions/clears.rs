@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use sojourn_cluster::{
     api::clear::clear,
-    region::{admin::bulk::CLOCKS_APART_MS, backend::Backend},
+    backend::{Backend, bulk::CLOCKS_APART_MS},
 };
 use sojourn_core::{Command, Expiry, Key, NamespaceId, Outcome, RegionId, Stamp, policy::Policy};
 use sojourn_storage::env::tasks;
@@ -54,11 +54,11 @@ pub async fn run(regions: Arc<Regions>, mut rng: StdRng, over: Duration) {
         let (began, shared) = (ledger.now(), regions.clone());
         ledger.note(format_args!("region {region} is asked to clear"));
         let cleared = running.spawn(|node| async move {
-            let before = node.now_ms() + CLOCKS_APART_MS;
+            let before = node.store.now_ms() + CLOCKS_APART_MS;
             let spared_from = before.max(shared.clears.lock().spared_from);
             shared.clears.lock().spared_from = spared_from;
             drop(shared);
-            clear(&node, NAMESPACE, Policy::default().rules(false)).await
+            clear(&node.store, NAMESPACE, Policy::default().rules(false)).await
         });
         let cleared = cleared.await;
         ledger.note(format_args!("the clear was told {cleared:?}"));
@@ -82,7 +82,7 @@ async fn create(regions: Arc<Regions>, region: usize, mut rng: StdRng, over: Dur
         regions.clears.lock().sessions.push((key.clone(), ledger.now()));
         if let Some(running) = regions.all[region].any(&mut rng).filter(|_| rng.random_ratio(1, 3)) {
             let to = RegionId(rng.random_range(0..regions.plan.regions));
-            drop(running.spawn(|node| async move { node.move_session(key, to, false).await }));
+            drop(running.spawn(|node| async move { node.operator.move_session(key, to, false).await }));
         }
     }
 }

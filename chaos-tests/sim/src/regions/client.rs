@@ -12,9 +12,9 @@ use crate::{
     regions::workload::Nature,
 };
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use sojourn_cluster::region::{
-    admin::bulk::{BulkOperation, BulkOutcome},
-    backend::Backend,
+use sojourn_cluster::backend::{
+    Backend,
+    bulk::{BulkOperation, BulkOutcome},
 };
 use sojourn_core::{Answer, Command, Key, Op, Outcome, Projection, Query, Refusal, Request, Token, Version};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -176,9 +176,9 @@ impl Client {
         let op = Op::Revoke { user: user.clone(), epoch, count_max: 10 };
         let sweep = BulkOperation { namespace: sojourn_core::NamespaceId(0), rules: rules(Nature::Owned), op };
         let swept = running.spawn(|node| async move {
-            let mut all = vec![node.run_bulk(sweep.clone()).await];
-            for region in node.other_regions() {
-                all.push(node.run_bulk_at(region, sweep.clone()).await);
+            let mut all = vec![node.store.run_bulk(sweep.clone()).await];
+            for region in node.store.other_regions() {
+                all.push(node.store.run_bulk_at(region, sweep.clone()).await);
             }
             all
         });

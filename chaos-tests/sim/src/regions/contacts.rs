@@ -1,7 +1,7 @@
 //! When regions heard of each other, as the network between them has seen it.
 
 use parking_lot::Mutex;
-use sojourn_cluster::region::remote::staleness::LOST_AFTER;
+use sojourn_cluster::shards::staleness::LOST_AFTER;
 use sojourn_core::RegionId;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::time::Instant;

@@ -45,7 +45,7 @@ use client::Client;
 use contacts::Contacts;
 use history::History;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
-use sojourn_cluster::world::{Neighbour, StreamBounds, control::ControlOptions};
+use sojourn_cluster::{control::ControlOptions, replication::StreamBounds, rpc::directory::Neighbour};
 use sojourn_consensus::peers::{RemoteRoster, simulated::SimulatedNetwork};
 use sojourn_core::{
     NodeId, RegionId, change_feed::FeedBounds, control::FailoverMode, lease::LEASE_MS_DEFAULT, minted_ids::MintKey,

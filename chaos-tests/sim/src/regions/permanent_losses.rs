@@ -3,7 +3,7 @@
 use super::{Regions, person, settling};
 use crate::world::{End, Standing, World};
 use rand::{Rng, rngs::StdRng};
-use sojourn_cluster::region::backend::Backend;
+use sojourn_cluster::backend::Backend;
 use sojourn_core::control::{Cause, ControlCommand};
 use std::{sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
@@ -43,7 +43,7 @@ pub async fn forget(regions: &Arc<Regions>, gone: usize) {
         loop {
             sleep(Duration::from_millis(200)).await;
             let Some(running) = regions.all.iter().flat_map(|world| world.all_running()).next() else { continue };
-            let at = running.node.now_ms();
+            let at = running.node.store.now_ms();
             let command = match running.agreed().and_then(|known| known.regions.get(&region).cloned()) {
                 Some(known) if known.is_forgotten() => return,
                 Some(known) if known.is_replaced() => ControlCommand::Forget { region, at },

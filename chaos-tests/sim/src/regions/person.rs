@@ -7,7 +7,7 @@ use crate::{
     world::{Running, Standing},
 };
 use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
-use sojourn_cluster::{region::backend::Backend, world::control::NotAgreed};
+use sojourn_cluster::{backend::Backend, control::NotAgreed};
 use sojourn_core::{
     RegionId,
     control::{Cause, ControlCommand, ControlOutcome, ControlState, Phase, Region},
@@ -40,7 +40,7 @@ pub async fn run(regions: Arc<Regions>, mut rng: StdRng, over: Duration, end: wa
             let cause = Cause::Operator { force: rng.random_ratio(3, 4) };
             let others_serve = known.regions.values().all(|other| other.id == region || other.phase == Phase::Serving);
             if serves && others_serve && regions.history.ledger.now() < over {
-                let command = ControlCommand::Fence { region, cause, at: running.node.now_ms() };
+                let command = ControlCommand::Fence { region, cause, at: running.node.store.now_ms() };
                 regions.history.ledger.note(format_args!("a person wishes {command:?}"));
                 count(&regions, "failover", running.propose(command).await);
             }

@@ -1,7 +1,7 @@
 //! What the oracles need to know about the nodes and cannot find in the logs, sampled while a run goes on.
 
 use super::Regions;
-use sojourn_cluster::region::backend::Backend;
+use sojourn_cluster::backend::Backend;
 use sojourn_core::{NamespaceId, RegionId};
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, time::sleep};
@@ -21,7 +21,8 @@ pub fn is_configured(regions: &Regions) -> bool {
     let wanted = Some(regions.plan.consistency());
     let mut nodes = regions.all.iter().flat_map(|world| (0..world.machines.len()).map(|node| world.running(node)));
     nodes.all(|running| {
-        running.and_then(|it| Some(it.node.region().namespaces.get(&NamespaceId(0))?.policy.consistency)) == wanted
+        running.and_then(|it| Some(it.node.store.region().namespaces.get(&NamespaceId(0))?.policy.consistency))
+            == wanted
     })
 }
 
@@ -39,7 +40,7 @@ fn sample(regions: &Regions) {
         samples.configured_at = Some(now);
     }
     for (region, world) in regions.all.iter().enumerate() {
-        let lags = world.all_running().flat_map(|running| running.node.stream_lags());
+        let lags = world.all_running().flat_map(|running| running.node.host.stream_lags());
         let long = lags.filter(|(_, lag)| lag.age > Duration::from_secs(1));
         samples.lags.extend(long.map(|(_, lag)| (now, region, lag.region, lag.age)));
     }

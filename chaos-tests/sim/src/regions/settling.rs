@@ -18,7 +18,7 @@ use crate::{
     world::World,
 };
 use rand::rngs::StdRng;
-use sojourn_cluster::region::backend::Backend;
+use sojourn_cluster::backend::Backend;
 use sojourn_consensus::shard::Sessions;
 use sojourn_core::{
     Command, Condition, Expiry, Life, NamespaceId, Op, Record, RegionId, ShardId, Stamp, control::ControlCommand,
@@ -94,7 +94,7 @@ pub async fn create_namespace(regions: &Regions, (id, name): (NamespaceId, &str)
     let nodes = || regions.all.iter().flat_map(|world| world.all_running());
     // At first no node runs.
     let is_known =
-        || nodes().next().is_some() && nodes().all(|running| running.node.region().namespaces.contains_key(&id));
+        || nodes().next().is_some() && nodes().all(|running| running.node.store.region().namespaces.contains_key(&id));
     let command = ControlCommand::CreateNamespace { name: name.to_owned(), policy: Box::new(policy) };
     while !is_known() {
         if let Some(running) = nodes().next() {
@@ -110,11 +110,11 @@ async fn wait_for_others(regions: &Regions) -> bool {
     let waits = |region: &RegionState| {
         region.namespaces.get(&NamespaceId(0)).is_some_and(|namespace| namespace.policy.ack_regions == ACK_REGIONS)
     };
-    if regions.all.iter().flat_map(|world| world.all_running()).all(|running| waits(&running.node.region())) {
+    if regions.all.iter().flat_map(|world| world.all_running()).all(|running| waits(&running.node.store.region())) {
         return true;
     }
     let Some(running) = regions.all[0].running(0) else { return false };
-    let Some(known) = running.node.region().namespaces.get(&NamespaceId(0)).cloned() else { return false };
+    let Some(known) = running.node.store.region().namespaces.get(&NamespaceId(0)).cloned() else { return false };
     let policy = Box::new(Policy { ack_regions: ACK_REGIONS, ..known.policy });
     let command = ControlCommand::SetNamespace { name: known.name, over: None, policy };
     // What was not agreed on is tried again.
@@ -208,7 +208,7 @@ fn differing(regions: &Regions) -> Option<String> {
 fn lagging(regions: &Regions, time: Duration) -> Option<String> {
     let allowed = regions.history.ledger.now() - time;
     regions.all.iter().filter(|_| regions.plan.areas).find_map(|world| {
-        let mut lags = world.all_running().flat_map(|running| running.node.stream_lags());
+        let mut lags = world.all_running().flat_map(|running| running.node.host.stream_lags());
         let (shard, lag) = lags.find(|(_, lag)| lag.age > allowed)?;
         Some(format!("{shard:?} of {} has {lag:?}", world.seat.name))
     })
@@ -267,7 +267,7 @@ fn behind(regions: &Regions, world: &World) -> Option<String> {
 fn latest(world: &World, shard: ShardId) -> Option<Arc<Sessions>> {
     let holders = world.holders(shard).into_iter();
     let latest = holders.max_by_key(|number| world.ledger.with(|book| book.next(*number, group(shard))))?;
-    world.running(latest)?.node.sessions(shard)
+    world.running(latest)?.node.host.sessions(shard)
 }
 
 /// What regions do not have alike, in words.

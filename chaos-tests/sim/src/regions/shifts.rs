@@ -2,7 +2,7 @@
 
 use super::Regions;
 use rand::{Rng, rngs::StdRng};
-use sojourn_cluster::region::{admin::AdminError, backend::Backend};
+use sojourn_cluster::{admin::AdminError, backend::Backend};
 use sojourn_core::{ShardId, region::RegionRefusal};
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -29,10 +29,10 @@ pub async fn run(regions: Arc<Regions>, mut rng: StdRng, end: watch::Receiver<bo
         let shards = world.seat.shards;
         let Some(running) = world.any(&mut rng).filter(|_| shards > 1) else { continue };
         let slot = session.key.slot();
-        let from = running.node.region().slots.shard(slot);
+        let from = running.node.store.region().slots.shard(slot);
         let to = ShardId((from.0 + rng.random_range(1..shards)) % shards);
         regions.history.ledger.note(format_args!("region {number} is asked to move {slot:?} from {from:?} to {to:?}"));
-        let moved = running.spawn(|node| async move { node.move_slots(from, to, (slot, slot)).await });
+        let moved = running.spawn(|node| async move { node.operator.move_slots(from, to, (slot, slot)).await });
         regions.history.ledger.count(match moved.await {
             Ok(Ok(_)) => "slots to be moved",
             Ok(Err(AdminError::Refused(RegionRefusal::SlotMoves { .. }))) => "slots on their way already",

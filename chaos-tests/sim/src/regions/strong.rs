@@ -102,7 +102,11 @@ async fn run(regions: Arc<Regions>, region: usize, mut rng: StdRng, end: watch::
         if regions.plan.travels() && rng.random_ratio(1, 40) {
             let to = RegionId(rng.random_range(0..regions.plan.regions));
             let running = regions.all[region].any(&mut rng);
-            drop(running.map(|running| running.spawn(|node| async move { node.move_session(key, to, false).await })));
+            drop(
+                running.map(|running| {
+                    running.spawn(|node| async move { node.operator.move_session(key, to, false).await })
+                }),
+            );
             continue;
         }
         let may_set = number as usize % regions.all.len() == region;

@@ -2,7 +2,7 @@
 
 use super::Regions;
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use sojourn_cluster::region::relocation::session_move::{Moved, NotMoved};
+use sojourn_cluster::admin::session_move::{Moved, NotMoved};
 use sojourn_core::{Refusal, RegionId};
 use sojourn_storage::env::tasks;
 use std::{sync::Arc, time::Duration};
@@ -37,7 +37,8 @@ async fn keep_moving(regions: Arc<Regions>, mut rng: StdRng, end: watch::Receive
         let Some(running) = regions.all[asked].any(&mut rng) else { continue };
         regions.history.ledger.note(format_args!("region {asked} is asked to move {key:?} to region {to}"));
         let leaves_area = regions.plan.leaves_areas() && rng.random();
-        let moved = running.spawn(|node| async move { node.move_session(key, RegionId(to), leaves_area).await });
+        let moved =
+            running.spawn(|node| async move { node.operator.move_session(key, RegionId(to), leaves_area).await });
         regions.history.ledger.count(match moved.await {
             Ok(Ok(Moved::Arrived)) => "sessions moved",
             Ok(Ok(Moved::AtHome)) => "sessions at home already",

@@ -3,7 +3,7 @@
 use super::{Player, redis::Redis};
 use crate::world::Running;
 use redis::Value as Reply;
-use sojourn_cluster::region::backend::Backend;
+use sojourn_cluster::backend::Backend;
 use sojourn_core::{
     NamespaceId,
     policy::{AfterDestroy, Policy},
@@ -21,10 +21,11 @@ pub async fn found(player: &mut Player) -> Option<NamespaceId> {
         let known: Vec<Option<NamespaceId>> = running.iter().map(number_at).collect();
         match (known.first(), running.first()) {
             (Some(Some(number)), _) if known.iter().all(Option::is_some) => return Some(*number),
-            (Some(None), Some(first)) if first.node.region().world != 0 => {
+            (Some(None), Some(first)) if first.node.store.region().world != 0 => {
                 let policy =
                     Policy { after_destroy: AfterDestroy::Refuse, database: Some(DATABASE), ..Policy::default() };
-                let change = first.node.change_region(RegionCommand::CreateNamespace { name: NAME.to_owned(), policy });
+                let change =
+                    first.node.store.change_region(RegionCommand::CreateNamespace { name: NAME.to_owned(), policy });
                 // Whether it was created shows in the next round.
                 let _asked = first.life.spawn(change).await;
             }
@@ -35,7 +36,7 @@ pub async fn found(player: &mut Player) -> Option<NamespaceId> {
 }
 
 fn number_at(running: &Running) -> Option<NamespaceId> {
-    let region = running.node.region();
+    let region = running.node.store.region();
     region.namespaces.values().find(|namespace| namespace.name == NAME).map(|namespace| namespace.id)
 }
 

@@ -5,7 +5,7 @@ use super::{Player, once, redis::Redis};
 use crate::asking::nameless;
 use rand::{Rng, seq::IndexedRandom};
 use redis::Value as Reply;
-use sojourn_cluster::region::backend::Backend;
+use sojourn_cluster::backend::Backend;
 use sojourn_core::{
     Command, Expiry, Fields, Key, Kind, NamespaceId, Op, Outcome, Slot, ids::SLOTS, minted_ids::Minted,
     region::DEFAULT_NAMESPACE,
@@ -99,9 +99,9 @@ fn words(command: &str, key: &Key, number: u64) -> Vec<Vec<u8>> {
 async fn minted(player: &mut Player) -> Option<(Key, Redis)> {
     let number = player.any();
     let running = player.world.running(number)?;
-    let region = running.node.region();
+    let region = running.node.store.region();
     let policy = &region.namespaces.get(&DEFAULT_NAMESPACE)?.policy;
-    let minted = Minted { region: region.region, absolute_deadline: running.node.now_ms() + policy.absolute_ms };
+    let minted = Minted { region: region.region, absolute_deadline: running.node.store.now_ms() + policy.absolute_ms };
     let slot = Slot::new(player.rng.random_range(0..SLOTS))?;
     let id = region.mint_key.mint(DEFAULT_NAMESPACE, minted, player.rng.random(), slot);
     let key = Key::new(DEFAULT_NAMESPACE, &id).ok()?;

@@ -4,7 +4,7 @@
 use super::Player;
 use crate::world::End;
 use rand::{Rng, seq::IndexedRandom};
-use sojourn_cluster::region::admin::status::GroupName;
+use sojourn_cluster::status::GroupName;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -67,10 +67,8 @@ fn ask_to_lead(player: &Player, machine: usize) {
         let mut others = (0..world.machines.len()).filter(|number| *number != machine);
         let Some(running) = others.find_map(|number| world.running(number)) else { return };
         // It may well be refused.
-        drop(
-            running.spawn(
-                |node| async move { timeout(Duration::from_secs(2), node.transfer_leader(group, target)).await },
-            ),
-        );
+        drop(running.spawn(|node| async move {
+            timeout(Duration::from_secs(2), node.operator.transfer_leader(group, target)).await
+        }));
     }
 }

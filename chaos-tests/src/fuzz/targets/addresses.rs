@@ -2,7 +2,7 @@
 
 use super::Target;
 use crate::fuzz::mutation::Corpus;
-use sojourn_cluster::world::routing::{
+use sojourn_cluster::geo::{
     client_address::{PROXY_HEADER_BYTES_MAX, ProxyHeader, parse_address, read_proxy_header},
     geo_ip::Geo,
 };

@@ -5,9 +5,9 @@ use crate::fuzz::mutation::Corpus;
 use prost::Message;
 use serde::{Serialize, de::DeserializeOwned};
 use sojourn_admin::api;
-use sojourn_cluster::{
-    api::json::{largest, owner, read},
-    pipeline::admit::redaction,
+use sojourn_cluster::backend::{
+    admit::redaction,
+    json::{largest, owner, read},
 };
 use sojourn_core::policy::{FieldsFormat, Policy};
 use sojourn_proto::sessions::{calls, v1};

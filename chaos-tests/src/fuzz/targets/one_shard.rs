@@ -2,13 +2,11 @@
 
 use futures::future::{BoxFuture, ready};
 use parking_lot::Mutex;
-use sojourn_cluster::{
-    pipeline::admit::Admission,
-    region::{
-        admin::bulk::{BulkOperation, BulkOutcome},
-        backend::{Backend, Read, ShardPlace, Topology, Unavailable},
-        subscribers::Subscribers,
-    },
+use sojourn_cluster::backend::{
+    Backend, Read, ShardPlace, Topology, Unavailable,
+    admit::Admission,
+    bulk::{BulkOperation, BulkOutcome},
+    subscribers::Subscribers,
 };
 use sojourn_consensus::shard::Notice;
 use sojourn_core::{

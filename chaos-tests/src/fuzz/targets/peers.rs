@@ -9,8 +9,9 @@ use bytes::{Bytes, BytesMut};
 use futures::FutureExt;
 use openraft::raft::{TransferLeaderRequest, VoteRequest};
 use serde::{Serialize, de::DeserializeOwned};
-use sojourn_cluster::region::rpc_messages::{
-    READ, WRITE, decode_answer, encode_answer, take_u32, take_vote, vote_head,
+use sojourn_cluster::rpc::{
+    forwarding::{decode_answer, encode_answer, take_u32, take_vote, vote_head},
+    local,
 };
 use sojourn_consensus::{
     peers::{
@@ -23,6 +24,9 @@ use sojourn_consensus::{
 };
 use sojourn_core::{Answer, Command, NodeId, Query};
 use sojourn_proto::wire::{FORMAT_VERSION, decode_all, encode};
+
+const READ: u8 = local::READ.number;
+const WRITE: u8 = local::WRITE.number;
 
 pub const TARGETS: &[Target] = &[
     Target::new("greeting", "the first message on a connection between nodes", greetings, greet),

@@ -3,25 +3,27 @@
 use super::{Target, grown::grown};
 use crate::fuzz::mutation::Corpus;
 use sojourn_cluster::{
-    region::{
-        admin::{
-            bulk::{BulkOperation, BulkOutcome},
-            status::NodeStatus,
-            upgrade::RegionFormats,
-        },
-        erasure::Erasure,
-        failover::{shard_report::ShardReport, unsettled_pages::CopiedUpTo},
-        membership::join::{JoinAnswer, JoinQuestion},
+    backend::{
+        bulk::{BulkOperation, BulkOutcome},
         moving::{MovingAnswer, MovingRequest},
-        rpc_messages::Published,
     },
-    world::{
-        control::messages,
-        rpc_messages::{
-            Batch, CatchUpReply, CatchUpRequest, CopyReply, CopyRequest, DigestRequest, Digests, Follow, FollowReply,
-            Survey, Tick, WireResult,
+    failover::unsettled_pages::CopiedUpTo,
+    metadata::upgrade::RegionFormats,
+    pipeline::shard_report::ShardReport,
+    rpc::{
+        compression::{Packer, Unpacker, pack, unpack},
+        forwarding::WireResult,
+        local::Published,
+        messages::{
+            control,
+            join::{JoinAnswer, JoinQuestion},
+            replication::{
+                Batch, CatchUpReply, CatchUpRequest, CopyReply, CopyRequest, DigestRequest, Digests, Follow,
+                FollowReply, Survey, Tick,
+            },
+            reports::Erasure,
+            status::NodeStatus,
         },
-        streams::compression::{Packer, Unpacker, pack, unpack},
     },
 };
 use sojourn_consensus::raft::{GroupFigures, NotTransferred};

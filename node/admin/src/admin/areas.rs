@@ -64,7 +64,7 @@ fn by_region(
 
 /// A node that does not know areas would keep every session.
 async fn check_formats(node: &Node) -> Result<(), HttpError> {
-    for formats in node.admin.formats().await {
+    for formats in node.admin.metadata.formats().await {
         let formats = formats.map_err(|error| {
             let error = format!("areas can be changed only while all regions are reachable: {error}");
             HttpError::new(

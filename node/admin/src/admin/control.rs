@@ -7,11 +7,9 @@ use crate::api::{
 };
 use axum::{Json, extract::Query, http::StatusCode};
 use sojourn_cluster::{
-    region::failover::shard_report::SessionsByHome,
-    world::{
-        control::{Control, NotAgreed},
-        routing::client_address::parse_address,
-    },
+    control::{Control, NotAgreed},
+    geo::client_address::parse_address,
+    pipeline::shard_report::SessionsByHome,
 };
 use sojourn_core::{
     NodeId, RegionId,
@@ -45,7 +43,7 @@ pub async fn regions(node: &Node, with_counts: bool) -> Regions {
     for region in &mut regions.regions {
         region.voter_name = region.voter.and_then(|voter| node.name_of(RegionId(region.id), NodeId(voter)));
         let needs_lease = region.region == regions.here && region.phase == "serving" && region.leased;
-        if needs_lease && node.admin.leases().remaining_ms(RegionId(region.id)) == 0 {
+        if needs_lease && node.admin.host.leases().remaining_ms(RegionId(region.id)) == 0 {
             region.condition = Some("no_lease".to_owned());
         }
     }
@@ -64,7 +62,7 @@ pub async fn regions(node: &Node, with_counts: bool) -> Regions {
 
 /// The sessions that this region has, if its shards tell in time.
 pub(super) async fn homes(node: &Node) -> Option<SessionsByHome> {
-    timeout(COUNT_TIMEOUT, node.admin.homes()).await.ok()?.ok()
+    timeout(COUNT_TIMEOUT, node.admin.operator.homes()).await.ok()?.ok()
 }
 
 pub async fn fail_over(node: Node, Body(FailOver { region, force }): Body<FailOver>) -> Answer<Done> {
@@ -153,7 +151,7 @@ pub async fn drain(node: Node, Body(DrainRegion { region, draining }): Body<Drai
 pub async fn plan_drain(node: Node, Body(RegionName { region }): Body<RegionName>) -> Answer<Draining> {
     let (_, state) = world(&node)?;
     let from = named(&state, &region)?.id;
-    let homes = node.admin.homes().await?;
+    let homes = node.admin.operator.homes().await?;
     Ok(Json(Draining::of(&state, from, node.backend.region().region, homes.get(&from).unwrap_or(&BTreeMap::new()))))
 }
 

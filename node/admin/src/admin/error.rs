@@ -8,7 +8,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use serde::de::DeserializeOwned;
-use sojourn_cluster::region::{admin::AdminError, backend::Unavailable};
+use sojourn_cluster::{admin::AdminError, backend::Unavailable};
 use sojourn_core::{Refusal, ids::KeyError, region::RegionRefusal};
 use sojourn_gateway::notation::SettingError;
 

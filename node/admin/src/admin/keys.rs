@@ -3,11 +3,11 @@
 use super::Node;
 use crate::api::{SealingKey, SealingKeys};
 use axum::Json;
-use sojourn_cluster::{pipeline::encode::resealing::SealingStatus, region::admin::status::RegionStatus};
+use sojourn_cluster::{rpc::messages::status::SealingStatus, status::RegionStatus};
 use std::collections::BTreeMap;
 
 pub async fn show(node: Node) -> Json<SealingKeys> {
-    Json(combined(&node.admin.status().await))
+    Json(combined(&node.admin.reporter.status().await))
 }
 
 /// What the nodes tell together. A node that does not answer may lead shards whose sessions are not counted then.

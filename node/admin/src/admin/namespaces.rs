@@ -3,7 +3,7 @@
 use super::{Answer, Body, DONE, HttpError, Node, cluster::agree};
 use crate::api::{Change, Create, Created, Done, Namespace, Namespaces};
 use axum::{Json, extract::Path, http::StatusCode};
-use sojourn_cluster::region::{admin::bulk::BulkOperation, backend::Unavailable};
+use sojourn_cluster::backend::{Unavailable, bulk::BulkOperation};
 use sojourn_core::{
     ids::NEVER,
     policy::{self, DEFAULT_NAMESPACE_NAME, Policy},

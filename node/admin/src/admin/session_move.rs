@@ -7,9 +7,9 @@ use super::{
 };
 use crate::api::{MoveSession, MovedSession};
 use axum::{Json, http::StatusCode};
-use sojourn_cluster::region::{
+use sojourn_cluster::{
+    admin::session_move::{Moved, NotMoved},
     backend::Unavailable,
-    relocation::session_move::{Moved, NotMoved},
 };
 use sojourn_core::{
     Key, Refusal, RegionId, Slot,
@@ -26,7 +26,7 @@ pub async fn move_session(node: Node, Body(body): Body<MoveSession>) -> Answer<M
     check(&state, to, key.slot())?;
     let leaving = if leave_area { " (may leave its area)" } else { "" };
     audit(&node, &namespace, &id, &format!("moved to region {}{leaving}", to.name));
-    match node.admin.move_session(key, to.id, leave_area).await {
+    match node.admin.operator.move_session(key, to.id, leave_area).await {
         Ok(moved) => Ok(Json(MovedSession { moved: moved == Moved::Arrived })),
         Err(error) => Err(refused(&state, &to.name, error)),
     }

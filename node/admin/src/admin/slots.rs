@@ -3,7 +3,7 @@
 use super::{Answer, Body, DONE, Node};
 use crate::api::{Done, MoveSlots, ShardSlots, SlotsPlan, SlotsWanted, SpreadSlots, StopSlots};
 use axum::Json;
-use sojourn_cluster::region::{admin::AdminError, membership::rebalance::foresee_slots};
+use sojourn_cluster::admin::{AdminError, rebalance::foresee_slots};
 use sojourn_core::{
     ShardId, Slot,
     region::{RegionCommand, RegionRefusal},
@@ -12,7 +12,7 @@ use sojourn_core::{
 pub async fn move_slots(node: Node, Body(wanted): Body<MoveSlots>) -> Answer<SlotsWanted> {
     let MoveSlots { from, to, first, last } = wanted;
     tracing::info!(target: "audit", from, to, first, last, "moving slots");
-    let number = node.admin.move_slots(ShardId(from), ShardId(to), slots(wanted)?).await?;
+    let number = node.admin.operator.move_slots(ShardId(from), ShardId(to), slots(wanted)?).await?;
     Ok(Json(SlotsWanted { number }))
 }
 
@@ -23,7 +23,7 @@ pub async fn plan(node: Node, Body(wanted): Body<MoveSlots>) -> Answer<SlotsPlan
 
 pub async fn spread(node: Node, Body(SpreadSlots { over }): Body<SpreadSlots>) -> Answer<Done> {
     tracing::info!(target: "audit", over, "spreading slots across shards");
-    node.admin.spread_slots(over).await?;
+    node.admin.operator.spread_slots(over).await?;
     Ok(DONE)
 }
 
@@ -39,7 +39,7 @@ fn preview(node: &Node, wanted: RegionCommand) -> Answer<SlotsPlan> {
 
 pub async fn stop(node: Node, Body(StopSlots { number }): Body<StopSlots>) -> Answer<Done> {
     tracing::info!(target: "audit", number, "cancelling slot move");
-    node.admin.give_slots_up(number).await?;
+    node.admin.operator.give_slots_up(number).await?;
     Ok(DONE)
 }
 

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::api::{SessionTrace, TraceSession, TracedRegion, TracedReplica, life_name, version_name};
 use axum::Json;
-use sojourn_cluster::region::{
+use sojourn_cluster::{
     admin::session_trace::{KnownSession, RegionTrace, ReplicaTrace},
     backend::Unavailable,
 };
@@ -21,7 +21,7 @@ const JOURNAL_TIMEOUT: Duration = Duration::from_secs(1);
 pub async fn show(node: Node, Body(TraceSession { namespace, id }): Body<TraceSession>) -> Answer<SessionTrace> {
     let (namespace, id) = (node.namespace(&namespace)?, unescape(&id));
     let key = Key::new(namespace.id, &id)?;
-    let traces = node.admin.trace_session(key.clone()).await;
+    let traces = node.admin.operator.trace_session(key.clone()).await;
     let (region, now) = (node.backend.region(), node.backend.now_ms());
     let origin = region.provenance(namespace.id, &id);
     let name = |region| node.region_name(region);

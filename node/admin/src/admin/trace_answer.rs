@@ -1,6 +1,6 @@
 //! Says in a sentence what became of a session, so that "I was logged out, why?" has an answer.
 
-use sojourn_cluster::region::admin::session_trace::{KnownSession, RegionTrace};
+use sojourn_cluster::admin::session_trace::{KnownSession, RegionTrace};
 use sojourn_consensus::shard::{End, Ending};
 use sojourn_core::{Incarnation, Life, RegionId, Stamp, Version, ids::NEVER, minted_ids::Provenance};
 use sojourn_gateway::{
@@ -175,7 +175,7 @@ pub fn notes(story: &Story<'_>, regions: &[(String, &RegionTrace)], name: impl F
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sojourn_cluster::region::admin::session_trace::ReplicaTrace;
+    use sojourn_cluster::admin::session_trace::ReplicaTrace;
     use sojourn_core::{Fields, Kind, Owner, ShardId, View, minted_ids::Minted};
 
     /// 14 May 2026, 14:00 UTC.

@@ -3,14 +3,14 @@
 use super::{Answer, Body, DONE, Node};
 use crate::api::{Done, FinalizeUpgrade, RegionUpgrade, Upgrade};
 use axum::Json;
-use sojourn_cluster::region::backend::Unavailable;
+use sojourn_cluster::backend::Unavailable;
 use sojourn_core::RegionId;
 use sojourn_proto::wire::FORMAT_VERSION;
 
 pub async fn show(node: Node) -> Json<Upgrade> {
     let newest_format = FORMAT_VERSION.into();
     let (mut blocked_by, mut regions) = (Vec::new(), Vec::new());
-    for formats in node.admin.formats().await {
+    for formats in node.admin.metadata.formats().await {
         match formats {
             Ok(formats) => {
                 blocked_by.extend(formats.lacks(newest_format));
@@ -30,6 +30,6 @@ pub async fn show(node: Node) -> Json<Upgrade> {
 
 pub async fn finalize(node: Node, Body(FinalizeUpgrade {}): Body<FinalizeUpgrade>) -> Answer<Done> {
     tracing::info!(target: "audit", "finalizing upgrade");
-    node.admin.finalize_upgrade().await?;
+    node.admin.metadata.finalize_upgrade().await?;
     Ok(DONE)
 }

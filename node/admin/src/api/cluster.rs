@@ -5,8 +5,8 @@ use super::{
     slots::SlotMove,
 };
 use serde::{Deserialize, Serialize};
-use sojourn_cluster::region::admin::status::{GroupName, GroupStatus, MemberStatus, RegionStatus, ReplicaStatus};
-use sojourn_cluster::region::admin::stop_intent;
+use sojourn_cluster::rpc::messages::status as messages;
+use sojourn_cluster::status::{GroupName, GroupStatus, MemberStatus, RegionStatus, ReplicaStatus};
 use sojourn_core::{
     NodeId, SlotTable,
     region::{self, OtherKey},
@@ -109,17 +109,17 @@ pub struct SetStopIntent {
     pub ttl_ms: u64,
 }
 
-impl From<stop_intent::StopIntent> for StopIntent {
-    fn from(intent: stop_intent::StopIntent) -> Self {
+impl From<messages::StopIntent> for StopIntent {
+    fn from(intent: messages::StopIntent) -> Self {
         match intent {
-            stop_intent::StopIntent::None => Self::None,
-            stop_intent::StopIntent::Waiting => Self::Waiting,
-            stop_intent::StopIntent::Reserved => Self::Reserved,
+            messages::StopIntent::None => Self::None,
+            messages::StopIntent::Waiting => Self::Waiting,
+            messages::StopIntent::Reserved => Self::Reserved,
         }
     }
 }
 
-impl From<StopIntent> for stop_intent::StopIntent {
+impl From<StopIntent> for messages::StopIntent {
     fn from(intent: StopIntent) -> Self {
         match intent {
             StopIntent::None => Self::None,

@@ -3,8 +3,8 @@
 use super::{areas::staying, region_drain::Draining, region_status::RegionStatus};
 use serde::{Deserialize, Serialize};
 use sojourn_cluster::{
-    region::failover::shard_report::SessionsByHome,
-    world::control::{Figures, View},
+    control::{Figures, View},
+    pipeline::shard_report::SessionsByHome,
 };
 use sojourn_consensus::peers::RemoteRoster;
 use sojourn_core::{

@@ -5,7 +5,7 @@ use super::{
     control::name_of,
 };
 use serde::{Deserialize, Serialize};
-use sojourn_cluster::{region::failover::shard_report::SessionsByHome, world::control::Figures};
+use sojourn_cluster::{control::Figures, pipeline::shard_report::SessionsByHome};
 use sojourn_core::{RegionId, control::ControlState, failover::heir_among};
 
 /// Omitted settings are unchanged.

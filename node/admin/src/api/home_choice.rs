@@ -1,7 +1,7 @@
 //! The choice of a home region for a client's address, in JSON.
 
 use serde::{Deserialize, Serialize};
-use sojourn_cluster::world::routing::home_choice::Explanation;
+use sojourn_cluster::geo::home_choice::Explanation;
 use sojourn_core::routing::{Coordinates, Precision, Why};
 
 /// A client address to look up.

@@ -2,7 +2,7 @@
 
 use super::slots::SlotMove;
 use serde::{Deserialize, Serialize};
-use sojourn_cluster::region::{admin::status::RegionStatus, membership::rebalance};
+use sojourn_cluster::{admin::rebalance, status::RegionStatus};
 use sojourn_core::{NodeId, node_count, placement::GroupName, rebalancing::PlannedMove};
 
 /// The recommended number of nodes, for autoscalers.

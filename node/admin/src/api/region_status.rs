@@ -2,7 +2,7 @@
 
 use super::{RegionResidency, control::name_of, region_drain::Draining};
 use serde::{Deserialize, Serialize};
-use sojourn_cluster::world::control::Figures;
+use sojourn_cluster::control::Figures;
 use sojourn_core::{
     RegionId,
     control::{Cause, ControlState, Phase, Region, Successors, WayBack},

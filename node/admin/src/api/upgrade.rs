@@ -1,7 +1,7 @@
 //! JSON types for the end of an upgrade.
 
 use serde::{Deserialize, Serialize};
-use sojourn_cluster::region::moving::FENCED_MIGRATION_SINCE;
+use sojourn_cluster::backend::moving::FENCED_MIGRATION_SINCE;
 
 /// The state of a rolling upgrade.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

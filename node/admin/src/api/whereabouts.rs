@@ -2,7 +2,7 @@
 
 use super::{Stage, control::name_of};
 use serde::{Deserialize, Serialize};
-use sojourn_cluster::{region::failover::shard_report::SessionsByHome, world::control::View};
+use sojourn_cluster::{control::View, pipeline::shard_report::SessionsByHome};
 use sojourn_core::{
     control::{ControlState, Region},
     policy::Namespace,

@@ -2,7 +2,7 @@
 
 use crate::api::{Advice, Degrees, MigrationStatus, Rebalance, Regions, Replica, Status, Upgrade, stats::Stats};
 use serde::{Deserialize, Serialize};
-use sojourn_cluster::region::admin::activity::OperationActivity;
+use sojourn_cluster::rpc::messages::activity::OperationActivity;
 use sojourn_gateway::health::{Alert, Figures};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -7,7 +7,7 @@ use crate::{
     status::rates::RATE_OVER,
 };
 use serde::{Deserialize, Serialize};
-use sojourn_cluster::region::admin::activity::{NodeActivity, OperationActivity, ShardActivity};
+use sojourn_cluster::rpc::messages::activity::{NodeActivity, OperationActivity, ShardActivity};
 use sojourn_core::{NodeId, ShardId, region::RegionState, state::Usage};
 use sojourn_gateway::health::{CallerLoad, Figures, Troubles};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

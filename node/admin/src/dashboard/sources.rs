@@ -11,12 +11,10 @@ use crate::{
     status::rates::Sample,
 };
 use sojourn_cluster::{
-    region::{
-        admin::activity::{ActivityCounter, NodeActivity, RegionActivity},
-        backend::Backend,
-        membership::rebalance::WhatIf,
-    },
-    world::routing::home_choice::Region,
+    admin::rebalance::WhatIf,
+    backend::Backend,
+    geo::home_choice::Region,
+    rpc::messages::activity::{ActivityCounter, NodeActivity, RegionActivity},
 };
 use sojourn_core::{RegionId, ShardId};
 use sojourn_gateway::health::{CallerLoad, Figures, Troubles};
@@ -58,7 +56,7 @@ impl Source {
             Self::Nodes | Self::World => 2,
             Self::Changes => 4,
         };
-        let nodes = if watcher.is_viewed() { 0 } else { watcher.region.region().members.len() };
+        let nodes = if watcher.is_viewed() { 0 } else { watcher.region.store.region().members.len() };
         Duration::from_secs(seconds).max(PER_NODE.saturating_mul(u32::try_from(nodes).unwrap_or(u32::MAX)))
     }
 
@@ -76,8 +74,8 @@ impl Source {
 impl Watcher {
     /// Reads the node's own counters.
     pub(super) fn count(&self) {
-        let (region, now) = (self.region.region(), self.node.backend.now_ms());
-        let (_, _, this) = self.region.identity();
+        let (region, now) = (self.region.store.region(), self.node.backend.now_ms());
+        let (_, _, this) = self.region.host.identity();
         let name = region.members.get(&this).map_or_else(String::new, |member| member.name.clone());
         let metrics = self.node.metrics.text().unwrap_or_default();
         let figures = Figures::judged(&metrics);
@@ -96,13 +94,13 @@ impl Watcher {
 
     /// What this node does, with all shards of which it has a replica.
     fn own_activity(&self) -> NodeActivity {
-        let shards = shards(&self.region.region());
+        let shards = shards(&self.region.store.region());
         let held: BTreeMap<ShardId, Arc<_>> =
-            shards.iter().filter_map(|shard| Some((*shard, self.region.sessions(*shard)?))).collect();
+            shards.iter().filter_map(|shard| Some((*shard, self.region.host.sessions(*shard)?))).collect();
         let mut rates = self.rates.lock();
         rates.add(Sample {
-            region_waits: self.region.region_waits().map(|(reason, count)| (reason.name(), count)).collect(),
-            at: self.region.env().clock.boot(),
+            region_waits: self.region.host.region_waits().map(|(reason, count)| (reason.name(), count)).collect(),
+            at: self.region.host.env().clock.boot(),
             operations: self.node.metrics.operations(),
             shards: held.iter().map(|(shard, held)| (*shard, (held.turnover(), held.last_stamp()))).collect(),
         });
@@ -118,7 +116,7 @@ impl Watcher {
 
     /// What only this node knows of its health. So many requests have `failed` lately.
     fn own_health(&self, failed: u64) -> Told {
-        let (region, symptoms) = (self.region.region(), self.node.gate.symptoms());
+        let (region, symptoms) = (self.region.store.region(), self.node.gate.symptoms());
         let troubles = Troubles {
             failed: (failed > 0).then(|| symptoms.failed(failed, |region| self.node.region_name(region))),
             guesses: self.node.gate.guesses(),
@@ -134,7 +132,7 @@ impl Watcher {
 
     /// Asks all nodes of the region how they are and what they do.
     async fn ask_nodes(&self) {
-        let (status, activity) = tokio::join!(self.node.admin.status(), self.region.activity());
+        let (status, activity) = tokio::join!(self.node.admin.reporter.status(), self.region.reporter.activity());
         let (region, held) = (status.region.clone(), self.held());
         self.learn(|known| {
             known.activity.take(activity, &held);
@@ -145,8 +143,8 @@ impl Watcher {
 
     /// The shards of which this node has a replica.
     pub(super) fn held(&self) -> BTreeSet<ShardId> {
-        let mut held = shards(&self.region.region());
-        held.retain(|shard| self.region.sessions(*shard).is_some());
+        let mut held = shards(&self.region.store.region());
+        held.retain(|shard| self.region.host.sessions(*shard).is_some());
         held
     }
 
@@ -156,7 +154,7 @@ impl Watcher {
             if !self.is_viewed() && self.named_at.lock().is_some_and(|at| at.elapsed() < NAMES_KEPT_FOR) {
                 return BTreeMap::new();
             }
-            let told = self.region.activity_elsewhere().await;
+            let told = self.region.reporter.activity_elsewhere().await;
             *self.named_at.lock() = (!told.is_empty() && told.values().all(Option::is_some)).then(Instant::now);
             told
         };
@@ -184,11 +182,12 @@ impl Watcher {
 
     /// The shards whose leader needs a lease and has none; `None` if a leader does not answer in time.
     async fn unleased(&self) -> Option<Vec<u32>> {
-        let here = self.region.region().region;
-        if !self.is_viewed() || !self.region.world().is_some_and(|world| world.is_leased(here)) {
+        let here = self.region.store.region().region;
+        if !self.is_viewed() || !self.region.store.world().is_some_and(|world| world.is_leased(here)) {
             return Some(Vec::new());
         }
-        let reports = tokio::time::timeout(Duration::from_secs(1), self.region.shard_reports()).await.ok()?.ok()?;
+        let reports =
+            tokio::time::timeout(Duration::from_secs(1), self.region.store.shard_reports()).await.ok()?.ok()?;
         Some(reports.into_iter().filter(|(_, report)| !report.is_leased).map(|(shard, _)| shard.0).collect())
     }
 
@@ -206,7 +205,7 @@ impl Watcher {
             if self.is_upgraded() { None } else { Some(upgrade::show(self.node.clone()).await.0) }
         };
         let (moves, migrations, upgrade) =
-            tokio::join!(self.node.admin.rebalance(WhatIf::default()), self.node.migrations.list(), upgrade);
+            tokio::join!(self.node.admin.operator.rebalance(WhatIf::default()), self.node.migrations.list(), upgrade);
         self.learn(|known| {
             let picture = &mut known.picture;
             picture.rebalance = moves.ok().map(Into::into);
@@ -220,7 +219,7 @@ impl Watcher {
 
 impl ActivityCounter for Watcher {
     fn activity(&self) -> NodeActivity {
-        let (mut own, topology) = (self.own_activity(), self.region.topology());
+        let (mut own, topology) = (self.own_activity(), self.region.store.topology());
         // Whoever adds up what all nodes tell counts each shard once: at its leader.
         let leads =
             |shard: &ShardId| topology.shards.get(shard).is_some_and(|place| place.leader == Some(topology.this_node));

@@ -22,7 +22,7 @@ use crate::{
 use axum::extract::ws::Utf8Bytes;
 use parking_lot::Mutex;
 use serde_json::Value;
-use sojourn_cluster::region::{RegionNode, backend::Backend};
+use sojourn_cluster::{backend::Backend, node::RegionNode};
 use sojourn_core::region::RegionState;
 use sojourn_gateway::health::{Alert, Alerts, Figures};
 use sojourn_storage::env::machine_memory_bytes;
@@ -157,8 +157,8 @@ impl Watcher {
     /// Watches until the returned value is dropped.
     pub fn start(node: Node, judge: Judge) -> Arc<Self> {
         let region = node.admin.clone();
-        let directory = region.control_file().with_file_name("dashboard");
-        let disk = &region.env().disk;
+        let directory = region.storage.control_file().with_file_name("dashboard");
+        let disk = &region.host.env().disk;
         if let Err(error) = disk.create_directory(&directory) {
             tracing::warn!(%error, "cannot create the dashboard history directory");
         }
@@ -191,7 +191,7 @@ impl Watcher {
             alerts_file,
         });
         let counter = Arc::downgrade(&watcher);
-        watcher.region.set_activity_counter(counter);
+        watcher.region.reporter.set_activity_counter(counter);
         for source in Source::ALL {
             drop(tokio::spawn(run(Arc::downgrade(&watcher), watcher.wake.clone(), source)));
         }
@@ -211,10 +211,10 @@ impl Watcher {
 
     /// The figures of the region and of each of its nodes, as they are now.
     pub async fn stats(&self) -> Stats {
-        let activity = self.region.activity().await;
+        let activity = self.region.reporter.activity().await;
         self.known.lock().activity.take(activity, &self.held());
         self.count();
-        let region = self.region.region();
+        let region = self.region.store.region();
         let known = self.known.lock();
         Stats { nodes: known.activity.nodes(&region), ..known.picture.stats.clone() }
     }
@@ -257,7 +257,7 @@ impl Watcher {
         change(&mut known);
         let now = self.node.backend.now_ms();
         known.picture.at = now;
-        let seen = known.seen(&self.region.region());
+        let seen = known.seen(&self.region.store.region());
         known.picture.lags_ms = seen.lags_ms().into_iter().map(|((_, of), ms)| (of.to_owned(), ms)).collect();
         let text = known.alerts.note((self.judge)(&seen), now).then(|| known.alerts.text());
         known.picture.alerts = known.alerts.now().to_vec();
@@ -283,7 +283,7 @@ impl Watcher {
 
     /// Replaces the file with the alerts. It is not waited for: what a crash loses are old alerts.
     fn keep_alerts(&self, text: Vec<u8>) {
-        let (disk, file) = (self.region.env().disk.clone(), self.alerts_file.clone());
+        let (disk, file) = (self.region.host.env().disk.clone(), self.alerts_file.clone());
         drop(tokio::task::spawn_blocking(move || {
             let draft = file.with_extension("draft");
             let written = disk.open(&draft, true).and_then(|open| {

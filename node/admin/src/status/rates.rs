@@ -1,6 +1,6 @@
 //! Rates and latencies out of counters that only grow.
 
-pub use sojourn_cluster::region::admin::activity::{OperationActivity, ShardActivity};
+pub use sojourn_cluster::rpc::messages::activity::{OperationActivity, ShardActivity};
 
 use sojourn_consensus::shard::Turnover;
 use sojourn_core::{ShardId, Stamp};

@@ -5,9 +5,9 @@
 //! A session that moves meanwhile can be missed by both of its primaries, so all of them are then asked for such sessions.
 //! So are the regions that could get a lost region's unreplicated sessions later: see [`ControlState::clear_witnesses`].
 
-use crate::region::{
-    admin::bulk::{BulkOperation, BulkOutcome, CLOCKS_APART_MS},
-    backend::{Backend, Unavailable},
+use crate::backend::{
+    Backend, Unavailable,
+    bulk::{BulkOperation, BulkOutcome, CLOCKS_APART_MS},
 };
 use futures::future::join_all;
 use sojourn_core::{NamespaceId, RegionId, Rules, Stamp, control::ControlState};

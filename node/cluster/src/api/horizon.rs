@@ -1,7 +1,7 @@
 //! Which sessions of a namespace a node hears of. No changes are told of those that stay in other areas, so nobody may keep a copy
 //! of them that relies on this node.
 
-use crate::region::backend::Backend;
+use crate::backend::Backend;
 use sojourn_core::{
     NamespaceId, RegionId,
     control::{ControlState, Stage},

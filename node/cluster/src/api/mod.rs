@@ -7,7 +7,6 @@
 pub(crate) mod bulk;
 pub mod clear;
 mod horizon;
-pub mod json;
 pub(crate) mod listings;
 mod moves;
 pub(crate) mod namespace_scope;
@@ -20,13 +19,12 @@ pub(crate) mod watch;
 pub(crate) mod writes;
 
 pub use horizon::Horizon;
-pub use listings::Pages;
 pub use namespace_scope::{Caller, NamespaceScope};
 pub use watch::Watcher;
 
 use crate::{
-    region::backend::{Backend, LOGIN_SINCE, Topology, Unavailable},
-    world::routing::home_choice::HomeChooser,
+    backend::{Backend, LOGIN_SINCE, Topology, Unavailable},
+    geo::home_choice::HomeChooser,
 };
 use passwords::Passwords;
 use sojourn_core::{Answer, Query, Token, View, region::RegionState};

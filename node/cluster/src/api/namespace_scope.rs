@@ -1,7 +1,7 @@
 //! Decides who may use a namespace, and checks session ids against it.
 
 use super::Api;
-use crate::pipeline::admit::ids::{BadId, check_id};
+use crate::backend::admit::ids::{BadId, check_id};
 use sojourn_consensus::trace;
 use sojourn_core::{
     Key, NamespaceId, RegionId, Request, Rules, Slot, Stamp,

@@ -1,7 +1,7 @@
 //! Determines the revocation epoch with which a session's owner is stored.
 
 use super::{Api, NamespaceScope};
-use crate::region::{asking, backend::COUNTS_SINCE};
+use crate::backend::{COUNTS_SINCE, asking};
 use sojourn_core::{Key, Owner, Projection, query::RevocationsOf};
 use sojourn_proto::sessions::{
     Failure,

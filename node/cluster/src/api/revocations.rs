@@ -2,12 +2,13 @@
 //!
 //! A revocation adds one to what the shards of this region know of the user, and is logged here before any other region
 //! is told, so that no later one counts the same. A region in which a login may have read an epoch as high refuses it,
-//! and it starts again with a higher one. Regions that do not answer in time are told by [`crate::world::revocations`].
+//! and it starts again with a higher one. Regions that do not answer in time are told by [`crate::replication::revocations`].
 
 use super::{Api, NamespaceScope};
-use crate::region::{
-    admin::bulk::{BulkOperation, BulkOutcome, revocation_of},
-    backend::{Backend, COUNTS_SINCE, Unavailable, holding},
+use crate::backend::{
+    Backend, COUNTS_SINCE, Unavailable,
+    bulk::{BulkOperation, BulkOutcome, revocation_of},
+    holding,
 };
 use futures::future::join_all;
 use sojourn_core::{

@@ -6,7 +6,7 @@ use super::{
     Api, Horizon, NamespaceScope,
     recent_changes::{Position, RecentChanges, RecordedChange, RingLimits, ShardPositions},
 };
-use crate::region::backend::Backend;
+use crate::backend::Backend;
 use parking_lot::Mutex;
 use sojourn_consensus::shard::Notice;
 use sojourn_core::{NamespaceId, ShardId};
@@ -297,7 +297,7 @@ fn decode_token(token: &[u8]) -> Result<Option<ShardPositions>, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::region::tests::World;
+    use crate::tests::World;
     use sojourn_core::{Incarnation, Version};
     use sojourn_proto::sessions::answers::ChangeKind;
 
@@ -323,7 +323,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn changes_that_follow_each_other_closely_come_in_one_message() {
         let world = World::founded(74, 1).await;
-        let watches = Arc::new(Watches::new(Arc::new(world.any().clone())));
+        let watches = Arc::new(Watches::new(Arc::new(world.any().store.clone())));
         let mut watcher = watching(&watches).await;
         watches.keep([change(0, 1)]);
         let second = async {
@@ -337,7 +337,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn however_many_changes_there_are_none_waits_for_the_next() {
         let world = World::founded(75, 1).await;
-        let watches = Arc::new(Watches::new(Arc::new(world.any().clone())));
+        let watches = Arc::new(Watches::new(Arc::new(world.any().store.clone())));
         let mut watcher = watching(&watches).await;
         let fit = CHANGES_PER_NEWS_MAX as u64;
         // Those of another namespace stand before the others.

@@ -1,9 +1,9 @@
 //! Calls that write one session.
 
 use super::{Api, NamespaceScope};
-use crate::{
-    pipeline::admit::quota::{Full, check_full},
-    region::backend::LOGIN_SINCE,
+use crate::backend::{
+    LOGIN_SINCE,
+    admit::quota::{Full, check_full},
 };
 use sojourn_core::{
     Command, Expiry, Fields, Key, Kind, Op, Outcome, Owner, Projection, Refusal, Request, Rules, Slot, Stamp, Token,

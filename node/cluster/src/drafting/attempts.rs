@@ -3,7 +3,7 @@
 //! If several did so at once, they would only make each other start again. So at each node one at a time works on a session, and where
 //! nodes meet, the shard's leader has them [take turns](crate::pipeline::propose::turns). Nobody else waits for that: other writes go on.
 
-use crate::{pipeline::propose::turns::Turn, region::backend::Backend};
+use crate::backend::{Backend, turn::Turn};
 use sojourn_consensus::trace::{Reason, waiting};
 use sojourn_core::Slot;
 use std::time::Duration;

@@ -1,10 +1,12 @@
 //! The pipeline as the [`Backend`] of the protocols.
 
-use super::{Pipeline, Results, admit::Admission, encode::Known, propose::turns::Turn, reply::Reply};
-use crate::region::{
-    admin::bulk::{BulkOperation, BulkOutcome},
-    backend::{Backend, Read, Topology, Unavailable},
+use super::{Pipeline, encode::Known, reply::Reply};
+use crate::backend::{
+    Backend, Read, Results, Topology, Unavailable,
+    admit::Admission,
+    bulk::{BulkOperation, BulkOutcome},
     subscribers::Subscribers,
+    turn::Turn,
 };
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -27,42 +29,42 @@ impl Backend for Pipeline {
     }
 
     fn turn(&self, slot: Slot, is_contended: bool) -> BoxFuture<'static, Option<Turn>> {
-        self.node.turn(slot, is_contended)
+        self.codec.store.turn(slot, is_contended)
     }
 
     fn opened(&self, key: &Key, kind: Kind, fields: Fields) -> Result<Fields, Unavailable> {
-        match Known::of(&self.node).forms(key.namespace()) {
+        match Known::of(&self.codec).forms(key.namespace()) {
             Some(forms) => Ok(forms.opened(key, kind, fields)?),
             None => Ok(fields),
         }
     }
 
     fn change_region(&self, command: RegionCommand) -> BoxFuture<'static, Result<RegionOutcome, Unavailable>> {
-        let node = self.node.clone();
+        let codec = self.codec.clone();
         Box::pin(async move {
-            let command = node.with_sealing_key(command).await?;
-            node.change_region(command).await
+            let command = codec.with_sealing_key(command).await?;
+            codec.store.change_region(command).await
         })
     }
 
     fn admission(&self) -> &Admission {
-        &self.node.admit
+        &self.codec.store.admit
     }
 
     fn is_memory_full(&self) -> bool {
-        self.node.is_memory_full()
+        self.codec.store.is_memory_full()
     }
 
     fn expired_sessions(&self) -> u64 {
-        self.node.expired_sessions()
+        self.codec.store.expired_sessions()
     }
 
     fn written_format(&self) -> u8 {
-        self.node.written_format()
+        self.codec.store.written_format()
     }
 
     fn other_regions(&self) -> Vec<RegionId> {
-        self.node.other_regions()
+        self.codec.store.other_regions()
     }
 
     fn run_bulk_at(
@@ -70,57 +72,57 @@ impl Backend for Pipeline {
         region: RegionId,
         operation: BulkOperation,
     ) -> BoxFuture<'static, Result<BulkOutcome, Unavailable>> {
-        let Self { node, observer } = self.clone();
+        let Self { codec, observer } = self.clone();
         Box::pin(async move {
             let mut reply = Reply::to_bulk(observer.as_deref(), &operation.op);
-            let done = node.run_bulk_at(region, operation).await;
+            let done = codec.store.run_bulk_at(region, operation).await;
             reply.finish(std::slice::from_ref(&done), |_| false);
             done
         })
     }
 
     fn log_out_elsewhere(&self, namespace: NamespaceId, user: &[u8]) -> BoxFuture<'static, Result<u64, Unavailable>> {
-        self.node.log_out_elsewhere(namespace, user)
+        self.codec.store.log_out_elsewhere(namespace, user)
     }
 
     fn world(&self) -> Option<Arc<ControlState>> {
-        self.node.world()
+        self.codec.store.world()
     }
 
     fn silent_within_ms(&self, regions: &[RegionId]) -> Option<u64> {
-        self.node.silent_within_ms(regions)
+        self.codec.store.silent_within_ms(regions)
     }
 
     fn topology(&self) -> Arc<Topology> {
-        self.node.topology()
+        self.codec.store.topology()
     }
 
     fn region(&self) -> Arc<RegionState> {
-        self.node.region()
+        self.codec.store.region()
     }
 
     /// Notices say that sessions have changed. Nobody looks at contents in them.
     fn subscribe(&self) -> broadcast::Receiver<Arc<Notice>> {
-        self.node.subscribe()
+        self.codec.store.subscribe()
     }
 
     fn publish(&self, namespace: NamespaceId, channel: Bytes, message: Bytes) {
-        self.node.publish(namespace, channel, message);
+        self.codec.store.publish(namespace, channel, message);
     }
 
     fn subscribers(&self) -> Arc<Subscribers> {
-        self.node.subscribers()
+        self.codec.store.subscribers()
     }
 
     fn count_subscribers(&self, namespace: NamespaceId, channels: Vec<Box<[u8]>>) -> BoxFuture<'static, Vec<u64>> {
-        self.node.count_subscribers(namespace, channels)
+        self.codec.store.count_subscribers(namespace, channels)
     }
 
     fn now_ms(&self) -> Stamp {
-        self.node.now_ms()
+        self.codec.store.now_ms()
     }
 
     fn random_u64(&self) -> u64 {
-        self.node.random_u64()
+        self.codec.store.random_u64()
     }
 }

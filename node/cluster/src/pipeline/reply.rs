@@ -1,10 +1,10 @@
 //! The reply stage: decodes the values in results, and reports each operation to an [`Observer`].
 
-use super::{Results, encode::Known};
-use crate::region::{
-    RegionNode,
-    backend::{Backend, Read, Unavailable},
+use super::{
+    encode::{Codec, Known},
+    store::Store,
 };
+use crate::backend::{Backend, Read, Results, Unavailable};
 use sojourn_core::{
     Answer, Command, Key, NamespaceId, Op, Outcome, Projection, Query, Refusal, policy::Stay, stored_form::is_stored,
 };
@@ -89,8 +89,8 @@ impl<'a> Reply<'a> {
         Self::new(observer, vec![Asked { kind: kind_of_op(op), key: None, steps: Vec::new() }])
     }
 
-    pub fn decode_outcomes(&self, node: &RegionNode, outcomes: Results<Outcome>) -> Results<Outcome> {
-        let known = LazyCell::new(|| Known::of(node));
+    pub fn decode_outcomes(&self, codec: &Codec, outcomes: Results<Outcome>) -> Results<Outcome> {
+        let known = LazyCell::new(|| Known::of(codec));
         let decode = |(outcome, asked): (Result<Outcome, Unavailable>, &Asked)| match outcome? {
             outcome if !may_have_contents(&outcome) => Ok(outcome),
             outcome if asked.steps.is_empty() => known.open_outcome(asked.key.as_slice(), outcome),
@@ -99,8 +99,8 @@ impl<'a> Reply<'a> {
         outcomes.into_iter().zip(&self.asked).map(decode).collect()
     }
 
-    pub fn decode_answers(&self, node: &RegionNode, mut answers: Results<Answer>) -> Results<Answer> {
-        let known = LazyCell::new(|| Known::of(node));
+    pub fn decode_answers(&self, codec: &Codec, mut answers: Results<Answer>) -> Results<Answer> {
+        let known = LazyCell::new(|| Known::of(codec));
         for (result, asked) in answers.iter_mut().zip(&self.asked) {
             if let (Ok(answer), Some(key)) = (&mut *result, &asked.key)
                 && has_encoded_values(answer)
@@ -127,7 +127,7 @@ impl<'a> Reply<'a> {
     }
 
     /// The same for writes. Also reports the sessions that were too large.
-    pub async fn finish_writes(mut self, node: &RegionNode, outcomes: &Results<Outcome>) {
+    pub async fn finish_writes(mut self, store: &Store, outcomes: &Results<Outcome>) {
         let Some((observer, _)) = self.observed else { return };
         self.finish(outcomes, |outcome| matches!(outcome, Outcome::Refused(_)));
         for (asked, outcome) in self.asked.iter().zip(outcomes) {
@@ -136,10 +136,10 @@ impl<'a> Reply<'a> {
             {
                 let namespace = key.namespace();
                 // The session may be at home in another area.
-                if node.region().namespaces.get(&namespace).is_some_and(|known| known.policy.stay == Stay::Area) {
+                if store.region().namespaces.get(&namespace).is_some_and(|known| known.policy.stay == Stay::Area) {
                     observer.note_refused_save(namespace, &[], *bytes, &[]);
                 } else {
-                    let view = node.read_session(key.clone(), Projection::Summary).await.ok().flatten();
+                    let view = store.read_session(key.clone(), Projection::Summary).await.ok().flatten();
                     let user = view.and_then(|view| view.owner).map(|owner| owner.user).unwrap_or_default();
                     observer.note_refused_save(namespace, &user, *bytes, largest);
                 }

@@ -5,7 +5,7 @@ use super::Callers;
 use crate::{access::Guesses, notation::escape};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use sojourn_cluster::region::backend::Unavailable;
+use sojourn_cluster::backend::Unavailable;
 use sojourn_core::{NamespaceId, RegionId, region::RegionState};
 use std::{
     collections::BTreeMap,

@@ -1,7 +1,7 @@
 //! Metrics of the state that the regions have agreed on, as this node knows it.
 
 use super::maker::{Maker, signed};
-use sojourn_cluster::{region::RegionNode, world::control::Control};
+use sojourn_cluster::{control::Control, node::RegionNode};
 
 /// Measures the control group and the regions in its state.
 pub(super) fn measure(make: &Maker<'_>, control: &Control, node: &RegionNode) -> prometheus::Result<()> {
@@ -21,14 +21,14 @@ pub(super) fn measure(make: &Maker<'_>, control: &Control, node: &RegionNode) ->
     let help = "Time until this node's lease to write the home region's sessions expires. Reported only where leases \
                 are required.";
     let lease = make.numbers("lease_remaining_seconds", &["region"], help)?;
-    let (here, ..) = node.identity();
+    let (here, ..) = node.host.identity();
     for region in state.regions.values() {
         let name = [region.name.as_str()];
         epoch.with_label_values(&name).set(i64::from(region.epoch));
         served.with_label_values(&name).set(i64::from(!region.holders().is_empty()));
         away.with_label_values(&name).set(i64::from(region.away));
         if state.is_leased(here) && region.holders().contains(&here) {
-            lease.with_label_values(&name).set(node.leases().remaining_ms(region.id) as f64 / 1_000.0);
+            lease.with_label_values(&name).set(node.host.leases().remaining_ms(region.id) as f64 / 1_000.0);
         }
     }
     Ok(())

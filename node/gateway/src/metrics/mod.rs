@@ -1,6 +1,7 @@
 //! Metrics for Prometheus: counts and durations of operations, and the node's state at the time of the scrape.
 
 mod control;
+mod controllers;
 mod maker;
 mod node;
 mod observer;
@@ -18,9 +19,7 @@ use operations::Operations;
 use parking_lot::Mutex;
 use prometheus::{Registry, TextEncoder};
 use sojourn_cluster::{
-    pipeline::Pipeline,
-    region::{RegionNode, admin::activity::OperationActivity},
-    world::control::Control,
+    control::Control, node::RegionNode, pipeline::Pipeline, rpc::messages::activity::OperationActivity,
 };
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -85,6 +84,7 @@ impl Metrics {
             findings.with_label_values(&[&finding.kind, finding.severity.name(), &finding.about]).set(1);
         }
         node::measure(&make, &self.totals, Some(&self.node))?;
+        controllers::measure(&make, &self.node.controllers.health())?;
         if let Some(abroad) = &self.abroad {
             abroad.measure(&make, &self.node)?;
         }

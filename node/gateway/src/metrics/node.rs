@@ -7,12 +7,9 @@ use super::{
 use parking_lot::Mutex;
 use prometheus::{Counter, IntCounterVec};
 use sojourn_cluster::{
-    pipeline::encode::resealing::SealingStatus,
-    region::{
-        RegionNode,
-        admin::status::{LogFigures, NodeStatus},
-        backend::{Backend, Topology},
-    },
+    backend::{Backend, Topology},
+    node::RegionNode,
+    rpc::messages::status::{LogFigures, NodeStatus, SealingStatus},
 };
 use sojourn_core::{NamespaceId, ShardId, migration::NOTES};
 use sojourn_storage::log::LogStatistics;
@@ -42,10 +39,10 @@ impl Totals {
         let mut before = self.created_before.lock();
         self.cpu_seconds.inc_by((process.cpu_seconds - self.cpu_seconds.get()).max(0.0));
         let Some(node) = node else { return };
-        let topology = node.topology();
+        let topology = node.store.topology();
         // Every replica counts what its shard creates. Only the leader's count is told, so that the nodes' can be added.
         for (shard, place) in &topology.shards {
-            for (namespace, total) in node.sessions(*shard).iter().flat_map(|sessions| sessions.created_in()) {
+            for (namespace, total) in node.host.sessions(*shard).iter().flat_map(|sessions| sessions.created_in()) {
                 let new = total.saturating_sub(before.insert((*shard, namespace), total).unwrap_or(0));
                 if place.leader == Some(topology.this_node) {
                     self.created.with_label_values(&[name_of(&topology, namespace)]).inc_by(new);
@@ -63,8 +60,8 @@ pub fn measure(make: &Maker<'_>, totals: &Totals, node: Option<&RegionNode>) -> 
     make.gauge("process_open_fds", "Open files and sockets.")?.set(signed(process.open_files));
     make.gauge("process_threads", "Threads.")?.set(signed(process.threads));
 
-    let status = node.map(RegionNode::node_status);
-    let statistics = node.map(|node| node.log().statistics()).unwrap_or_default();
+    let status = node.map(|node| node.reporter.node_status());
+    let statistics = node.map(|node| node.storage.log().statistics()).unwrap_or_default();
     state(make, node, status.as_ref())?;
     log(make, &statistics, status.as_ref().map(|status| status.log).unwrap_or_default())?;
     if let Some((node, status)) = node.zip(status.as_ref()) {
@@ -86,14 +83,14 @@ fn state(make: &Maker<'_>, node: Option<&RegionNode>, status: Option<&NodeStatus
                 lead any group.";
     make.number("clock_ahead_seconds", help)?.set(ahead_ms as f64 / 1_000.0);
 
-    let nodes = signed(node.map_or(0, |node| node.region().members.len() as u64));
+    let nodes = signed(node.map_or(0, |node| node.store.region().members.len() as u64));
     make.gauge("region_nodes", "Nodes in the region, including those that are down.")?.set(nodes);
 
     let wanted = status.and_then(|status| status.advice).map_or(0, |advice| advice.wanted);
     let help = "Recommended number of nodes for the region. Reported by the system group's leader; 0 on other nodes.";
     make.gauge("region_nodes_wanted", help)?.set(wanted.into());
 
-    let mended = node.map_or(0, |node| node.repaired_copies().load(Ordering::Relaxed));
+    let mended = node.map_or(0, |node| node.reporter.repaired_copies().load(Ordering::Relaxed));
     let help = "Remote replicas that had diverged from their primary region and were repaired.";
     make.counter("copies_mended_total", help)?.inc_by(mended);
     Ok(())
@@ -143,7 +140,7 @@ fn groups(make: &Maker<'_>, status: &NodeStatus) -> prometheus::Result<()> {
 }
 
 fn sessions(make: &Maker<'_>, node: &RegionNode) -> prometheus::Result<()> {
-    let topology = node.topology();
+    let topology = node.store.topology();
     let help = "Migration phase, 1 to 5, of each namespace that is migrating from or to another store.";
     let phase = make.gauges("migration_phase", &["namespace"], help)?;
     for namespace in topology.region.namespaces.values() {
@@ -163,7 +160,7 @@ fn sessions(make: &Maker<'_>, node: &RegionNode) -> prometheus::Result<()> {
     let behind = make.gauges("migration_behind_sessions", &["shard"], help)?;
     // Only the shards that this node leads, so that the sum over all nodes counts each session once.
     let led = topology.shards.iter().filter(|(_, place)| place.leader == Some(topology.this_node));
-    for (shard, sessions) in led.filter_map(|(shard, _)| Some((shard.0.to_string(), node.sessions(*shard)?))) {
+    for (shard, sessions) in led.filter_map(|(shard, _)| Some((shard.0.to_string(), node.host.sessions(*shard)?))) {
         let noted = sessions.audit(|state| state.usage(NOTES).sessions);
         if noted > 0 {
             behind.with_label_values(&[&shard]).set(signed(noted));

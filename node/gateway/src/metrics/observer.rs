@@ -3,8 +3,8 @@
 use super::operations::Operations;
 use crate::health::Symptoms;
 use sojourn_cluster::{
+    backend::Unavailable,
     pipeline::reply::{Observer, OperationResult},
-    region::backend::Unavailable,
 };
 use sojourn_core::NamespaceId;
 use std::{sync::Arc, time::Duration};

@@ -2,7 +2,7 @@
 
 use super::maker::Maker;
 use prometheus::{Histogram, HistogramOpts, HistogramVec, IntCounter, core::Metric};
-use sojourn_cluster::{pipeline::reply::OperationResult, region::admin::activity::OperationActivity};
+use sojourn_cluster::{pipeline::reply::OperationResult, rpc::messages::activity::OperationActivity};
 use std::{collections::BTreeMap, mem};
 
 /// The kinds of operations. Similar commands share one, as Prometheus needs labels with few values.

@@ -2,10 +2,7 @@
 //! regions.
 
 use super::maker::{Maker, signed};
-use sojourn_cluster::{
-    region::{RegionNode, failover::led_shards::CollectionCounts, remote::staleness::Lag},
-    world::routing::home_choice::Regions,
-};
+use sojourn_cluster::{geo::home_choice::Regions, node::RegionNode, shards::staleness::Lag, status::CollectionCounts};
 use sojourn_consensus::peers::{RemoteRoster, Traffic};
 use sojourn_core::{RegionId, state::Tombs};
 use std::{
@@ -34,7 +31,7 @@ impl RemoteSources {
         let help = "Replication lag from the region to a shard that this node leads, in log entries known but not yet \
                     applied.";
         let lag_entries = make.gauges("stream_lag_entries", &["region", "shard"], help)?;
-        for (shard, Lag { region, age, entries }) in node.stream_lags() {
+        for (shard, Lag { region, age, entries }) in node.host.stream_lags() {
             let labels = [name(region), shard.0.to_string()];
             lag_seconds.with_label_values(&labels).set(age.as_secs_f64());
             lag_entries.with_label_values(&labels).set(signed(entries));
@@ -54,7 +51,7 @@ impl RemoteSources {
         }
         let help = "Times that a shard which this node leads has waited for another region to serve a request.";
         let waits = make.counters("region_waits_total", &["reason"], help)?;
-        for (reason, count) in node.region_waits() {
+        for (reason, count) in node.host.region_waits() {
             waits.with_label_values(&[reason.name()]).inc_by(count);
         }
         tombstones(make, node)
@@ -67,7 +64,7 @@ fn tombstones(make: &Maker<'_>, node: &RegionNode) -> prometheus::Result<()> {
     let help = "Unix time up to which the tombstones of a shard that this node leads have reached all regions; 0 if \
                 never determined.";
     let known_until = make.numbers("tombstones_known_until_seconds", &["shard"], help)?;
-    for (shard, Tombs { count, swept, .. }) in node.tombs() {
+    for (shard, Tombs { count, swept, .. }) in node.host.tombs() {
         let labels = [shard.0.to_string()];
         tombstones.with_label_values(&labels).set(signed(count));
         known_until.with_label_values(&labels).set(Duration::from_millis(swept.through).as_secs_f64());
@@ -75,7 +72,7 @@ fn tombstones(make: &Maker<'_>, node: &RegionNode) -> prometheus::Result<()> {
     let help = "Tombstone garbage collection rounds run by this node. The outcome is `left` if a region was \
                 unreachable or lagging.";
     let sweeps = make.counters("tombstone_sweeps_total", &["outcome"], help)?;
-    let CollectionCounts { ended, left } = &**node.tombstone_check_counts();
+    let CollectionCounts { ended, left } = &**node.reporter.tombstone_check_counts();
     for (outcome, count) in [("ended", ended), ("left", left)] {
         sweeps.with_label_values(&[outcome]).inc_by(count.load(Ordering::Relaxed));
     }

@@ -8,7 +8,7 @@ pub use record::{SlowOperation, Wait};
 
 use axum::http::HeaderMap;
 use parking_lot::Mutex;
-use sojourn_cluster::region::backend::Backend;
+use sojourn_cluster::backend::Backend;
 use sojourn_consensus::trace::{self, Served, TraceParent, Tracer};
 use sojourn_core::{Key, NamespaceId};
 use sojourn_storage::env::millis;

@@ -9,7 +9,7 @@ use crate::{
     survey::{READ_FOR, StoreStatus, Survey},
 };
 use futures::future::{join, join_all};
-use sojourn_cluster::{api::Horizon, region::backend::Backend};
+use sojourn_cluster::{api::Horizon, backend::Backend};
 use sojourn_core::{
     Key,
     control::Region,
@@ -59,7 +59,7 @@ impl Migrations {
         phase: Phase,
     ) -> Result<StoreStatus, MigrationError> {
         OldStore::new(store, &self.0.simulated).map_err(MigrationError::Setting)?;
-        let (region, this_node) = (self.0.node.region(), self.0.node.topology().this_node);
+        let (region, this_node) = (self.0.backend.region(), self.0.backend.topology().this_node);
         let others = region.members.values().filter(|member| member.id != this_node).map(|member| async move {
             (member.name.clone(), self.0.ask(member.id, &Question::Check { store: store.clone() }).await)
         });
@@ -78,7 +78,7 @@ impl Migrations {
         };
         let mut found = survey.judge(namespace, phase);
         found.warnings.extend(overlap);
-        if !self.0.is_fenced() && !self.0.node.other_regions().is_empty() {
+        if !self.0.is_fenced() && !self.0.backend.other_regions().is_empty() {
             found.warnings.push(
                 "Before data format 12, a failover during a migration can undo writes, and an upgrade can stall it. Run \
                  `sojourn cluster upgrade finalize` first."
@@ -122,8 +122,9 @@ impl Migrations {
         let sources = self.0.sources(namespace.id)?;
         let prefixes = BTreeSet::from_iter(sources.iter().map(|served| served.store.client_id(b"")));
         let has_store = |region: &Region| sources.iter().any(|served| served.home == region.id);
-        let all_keep_theirs = prefixes.len() == 1 && self.0.node.world().is_some_and(|it| it.members().all(has_store));
-        if all_keep_theirs || Horizon::of(&self.0.node, namespace.id).is_none() {
+        let all_keep_theirs =
+            prefixes.len() == 1 && self.0.backend.world().is_some_and(|it| it.members().all(has_store));
+        if all_keep_theirs || Horizon::of(&self.0.backend, namespace.id).is_none() {
             return Ok(());
         }
         Err(MigrationError::Phase(format!(
@@ -136,8 +137,9 @@ impl Migrations {
 
     /// A namespace to whose migration this region can add its store.
     async fn ready_to_add(&self, name: &str, phase: Phase) -> Result<Namespace, MigrationError> {
-        let ((namespace, migration), here) = (self.migration(name)?, self.0.node.region().region);
-        let draining = self.0.node.world().and_then(|world| Some(world.members().find(|it| it.draining)?.name.clone()));
+        let ((namespace, migration), here) = (self.migration(name)?, self.0.backend.region().region);
+        let draining =
+            self.0.backend.world().and_then(|world| Some(world.members().find(|it| it.draining)?.name.clone()));
         let reason = if migration.stores().any(|(home, _)| home == here) {
             format!("{} has one already: use --node with a node of the store's region", self.0.region_label(here))
         } else if !self.0.is_fenced() {
@@ -180,7 +182,7 @@ impl Migrations {
             )));
         }
         // Whether they are on now is checked where the change is agreed on.
-        if namespace.policy.envelope.is_used && !self.0.node.is_resealed().await {
+        if namespace.policy.envelope.is_used && !self.0.reporter.is_resealed().await {
             return Err(MigrationError::Phase(
                 "some sessions are still compressed or encrypted, and the other store could not read them: turn \
                  `compress` and `seal` off, and wait until `sojourn keys show` reports completion"
@@ -205,7 +207,7 @@ impl Migrations {
         start: Start,
         force: bool,
     ) -> Result<MigrationStatus, MigrationError> {
-        let (phase, region) = (start.phase, self.0.node.region().region);
+        let (phase, region) = (start.phase, self.0.backend.region().region);
         let found = self.survey(Some(&self.ready(name, start).await?), &store, phase).await?;
         if !force && !found.obstacles.is_empty() {
             return Err(MigrationError::Obstacles(found.obstacles));
@@ -221,7 +223,7 @@ impl Migrations {
         // What an earlier migration has found was of another store.
         self.0.save(namespace.id, &mut Progress::default()).await?;
         self.0.forget_refused(namespace.id).await?;
-        let first = Migration::new(store, region, SHARE, self.0.node.now_ms());
+        let first = Migration::new(store, region, SHARE, self.0.backend.now_ms());
         self.change(&namespace, Some(Migration { phase, target: phase, ..first })).await?;
         self.status(name).await
     }

@@ -4,7 +4,7 @@
 //! to the region, and not two for each pair. Within a wave the region carries out the writes of a session in their order.
 
 use crate::server::Server;
-use sojourn_cluster::region::backend::{Read, Unavailable};
+use sojourn_cluster::backend::{Read, Unavailable};
 use sojourn_core::{Answer, Command, Key, Op, Outcome, Refusal};
 use std::{collections::BTreeSet, vec};
 

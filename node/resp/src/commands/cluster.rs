@@ -16,7 +16,7 @@ use crate::{
     reply::Reply,
     server::Server,
 };
-use sojourn_cluster::region::backend::{Read, Topology};
+use sojourn_cluster::backend::{Read, Topology};
 use sojourn_core::{NodeId, Query, ShardId, Slot, region::Member};
 use std::{
     collections::{BTreeMap, BTreeSet},

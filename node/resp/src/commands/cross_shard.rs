@@ -1,7 +1,7 @@
 //! `RENAME` and `COPY` between shards, which a single log entry cannot do.
 //!
 //! The region moves a renamed session in steps, and completes a move that a crash interrupted: see
-//! [`sojourn_cluster::region::relocation::rename`]. A copy has the session's state at the time it was read.
+//! [`sojourn_cluster::pipeline::rename`]. A copy has the session's state at the time it was read.
 
 use super::expire::deadline;
 use crate::{
@@ -10,10 +10,7 @@ use crate::{
     server::Server,
     writer::Writer,
 };
-use sojourn_cluster::{
-    api::Horizon,
-    region::{backend::COPY_IN_SINCE, relocation::rename},
-};
+use sojourn_cluster::{api::Horizon, backend::COPY_IN_SINCE, pipeline::rename};
 use sojourn_core::{Expiry, Key, Op, Outcome, Projection, Refusal, Rules, View};
 use std::sync::Arc;
 

@@ -13,7 +13,7 @@ use crate::{
     counter::Counter,
     server::Server,
 };
-use sojourn_cluster::region::backend::Topology;
+use sojourn_cluster::backend::Topology;
 use sojourn_gateway::metrics::process;
 use sojourn_storage::env::machine_memory_bytes;
 use std::{

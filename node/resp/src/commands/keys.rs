@@ -8,7 +8,7 @@ use crate::{
     error::{self, Error, SYNTAX},
     writer::Writer,
 };
-use sojourn_cluster::region::backend::LAST_USE_SINCE;
+use sojourn_cluster::backend::LAST_USE_SINCE;
 use sojourn_core::{Answer, Key, Kind, Op, Outcome, Projection, Query, Refusal, View, query::Filter};
 use std::sync::Arc;
 

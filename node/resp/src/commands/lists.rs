@@ -9,7 +9,7 @@ use crate::{
     error::{self, Error},
     reply::Reply,
 };
-use sojourn_cluster::region::backend::LISTS_SINCE;
+use sojourn_cluster::backend::LISTS_SINCE;
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{Op, Outcome, command::ListEnd};
 

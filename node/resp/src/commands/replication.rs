@@ -13,7 +13,7 @@ use crate::{
     error::Error,
     reply::Reply,
 };
-use sojourn_cluster::region::backend::Topology;
+use sojourn_cluster::backend::Topology;
 use sojourn_core::{NodeId, region::Member};
 
 const FLAGS: u32 = NOSCRIPT | LOADING | STALE;

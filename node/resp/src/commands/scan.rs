@@ -13,7 +13,7 @@ use crate::{
     server::Server,
     session::SelectedNamespace,
 };
-use sojourn_cluster::region::asking;
+use sojourn_cluster::backend::asking;
 use sojourn_core::{
     Kind, NamespaceId, Projection, glob,
     query::{Cursor, Filter, Line},

@@ -13,7 +13,7 @@ use crate::{
     error::{Error, SYNTAX},
     reply::Reply,
 };
-use sojourn_cluster::region::backend::RANKS_SINCE;
+use sojourn_cluster::backend::RANKS_SINCE;
 use sojourn_core::{Fields, Kind, Op, Projection, state::Ranks};
 
 pub const COMMANDS: &[Spec] = &[

@@ -15,8 +15,8 @@ use crate::{
 };
 use bytes::Bytes;
 use sojourn_cluster::{
+    backend::{Read, Topology},
     drafting::{Changes, Draft},
-    region::backend::{Read, Topology},
 };
 use sojourn_core::{Command, Key, NamespaceId, Projection, ShardId};
 use std::sync::Arc;

@@ -69,7 +69,7 @@ fn held(Whereabouts { here, held_here, stays, .. }: &Whereabouts) -> String {
 mod tests {
     use super::*;
     use crate::cli::residency::tests::{comply, staying};
-    use sojourn_cluster::world::control::View;
+    use sojourn_cluster::control::View;
     use sojourn_core::{RegionId, control::Stage, policy::Namespace};
 
     fn said(view: &View, name: &str) -> String {

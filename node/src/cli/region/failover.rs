@@ -243,7 +243,7 @@ fn handover(status: &Regions, name: &str) -> Progress {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sojourn_cluster::world::control::{Figures, View};
+    use sojourn_cluster::control::{Figures, View};
     use sojourn_core::{
         NodeId, RegionId,
         control::{Cause, ControlCommand, ControlState, sample_world},

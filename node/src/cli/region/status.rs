@@ -226,7 +226,7 @@ const EVER_MS: u64 = 20 * 365 * 24 * 60 * 60 * 1_000;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sojourn_cluster::world::control::{Figures, View};
+    use sojourn_cluster::control::{Figures, View};
     use sojourn_consensus::peers::RemoteRoster;
     use sojourn_core::{
         NamespaceId, NodeId, RegionId, ShardId,

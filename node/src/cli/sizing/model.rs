@@ -3,7 +3,7 @@
 //! The constants come from the machine of docs/performance.md. When they change, update the examples in docs/sizing.md.
 
 use serde::Serialize;
-use sojourn_cluster::pipeline::admit::memory_guard::{SESSION_OVERHEAD_BYTES, SESSIONS_PERCENT};
+use sojourn_cluster::pipeline::memory_guard::{SESSION_OVERHEAD_BYTES, SESSIONS_PERCENT};
 use sojourn_core::node_count::BUSY_PERMILLE;
 
 const MEMORY_BYTES: f64 = SESSION_OVERHEAD_BYTES as f64;

@@ -1,7 +1,7 @@
 //! Writes to the old store that are repeated, slow or only half done.
 
 use super::{query, start_redis, stored};
-use sojourn_cluster::region::backend::Backend;
+use sojourn_cluster::backend::Backend;
 use sojourn_core::{
     Command, Key, NamespaceId, Op, Outcome, Request,
     migration::{Migration, Phase},
@@ -40,7 +40,7 @@ async fn a_late_attempt_of_an_answered_write_is_not_applied_again() {
     let visit = async |origin| {
         let request = Request { origin, sequence: 1, settled: 1 };
         let command = Command { request, ..Command::internal(key.clone(), Op::Increment { by: 1 }) };
-        until_ok(async || region.node(0).write_one(command.clone()).await).await
+        until_ok(async || region.node(0).store.write_one(command.clone()).await).await
     };
     assert_eq!((visit(7).await, visit(8).await), (Outcome::Count(1), Outcome::Count(2)));
     run(&region, &format!("cluster transfer-leader 0 {}", other_than_leader(&region)));
@@ -48,7 +48,7 @@ async fn a_late_attempt_of_an_answered_write_is_not_applied_again() {
 }
 
 fn other_than_leader(region: &Region) -> u64 {
-    region.node((region.leader(0) + 1) % 3).topology().this_node.0
+    region.node((region.leader(0) + 1) % 3).store.topology().this_node.0
 }
 
 #[tokio::test]
@@ -95,12 +95,12 @@ async fn a_save_that_is_in_flight_when_phase_3_begins_is_copied() {
     stalls.recv().expect("the save is on its way");
 
     // As if the first round had ended. `migrate advance` would wait for the store until the save is given up.
-    let mut policy = region.node(0).region().namespaces[&NamespaceId(0)].policy.clone();
+    let mut policy = region.node(0).store.region().namespaces[&NamespaceId(0)].policy.clone();
     let copied = |migration| Migration { phase: Phase::Copied, target: Phase::Copied, is_copied: true, ..migration };
     policy.moving = policy.moving.changed(policy.moving.migration.clone().map(copied));
     let change = RegionCommand::SetNamespace { name: "default".to_owned(), policy: policy.clone() };
-    until_ok(async || region.node(0).change_region(change.clone()).await).await;
-    let knows = |number| region.node(number).region().namespaces[&NamespaceId(0)].policy.moving == policy.moving;
+    until_ok(async || region.node(0).store.change_region(change.clone()).await).await;
+    let knows = |number| region.node(number).store.region().namespaces[&NamespaceId(0)].policy.moving == policy.moving;
     until("all nodes are in phase 3", || (0..3).all(knows));
     drop(closed);
     save.join().expect("no panic");

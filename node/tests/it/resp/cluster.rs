@@ -1,7 +1,7 @@
 //! What clients of a cluster are told while shards have no leader.
 
 use crate::wire::{Client, parts, shown};
-use sojourn_cluster::region::backend::REQUEST_TIMEOUT;
+use sojourn_cluster::backend::REQUEST_TIMEOUT;
 use sojourn_test_kit::cluster::in_process::Region;
 use std::time::{Duration, Instant};
 

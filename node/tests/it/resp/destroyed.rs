@@ -1,7 +1,7 @@
 //! What was destroyed stays so, whichever command is used.
 
 use crate::wire::Client;
-use sojourn_cluster::region::backend::Backend;
+use sojourn_cluster::backend::Backend;
 use sojourn_core::{
     NamespaceId, RegionId, Slot,
     minted_ids::Minted,
@@ -14,7 +14,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 fn mint(region: &Region, random: u128) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_millis() as u64;
     let minted = Minted { region: RegionId(0), absolute_deadline: now + 30 * 86_400_000 };
-    let key = region.node(0).topology().region.mint_key.clone();
+    let key = region.node(0).store.topology().region.mint_key.clone();
     let id = key.mint(NamespaceId(0), minted, random, Slot::new(5).expect("a slot"));
     String::from_utf8(id.into_vec()).expect("base64")
 }

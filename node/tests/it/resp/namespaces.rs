@@ -4,7 +4,7 @@ use super::saves::crossing_saves_keep_each_others_changes;
 use crate::wire::{Client, NOT_OPENED, WRONG_PASSWORD};
 use sojourn_cluster::{
     api::passwords,
-    region::backend::{Backend, Read},
+    backend::{Backend, Read},
 };
 use sojourn_core::{
     Answer, NamespaceId, Query,
@@ -182,8 +182,8 @@ async fn users_and_labels_come_out_of_json(region: &Region) {
 
 async fn ids(region: &Region, filter: Filter) -> Vec<String> {
     let node = region.node(1);
-    let namespace: NamespaceId = node.topology().region.namespace("express").expect("it exists");
-    let shards: Vec<_> = node.topology().shards.keys().copied().collect();
+    let namespace: NamespaceId = node.store.topology().region.namespace("express").expect("it exists");
+    let shards: Vec<_> = node.store.topology().shards.keys().copied().collect();
     let query = |shard| Read {
         shard: Some(shard),
         query: Query::Scan { namespace, filter: filter.clone(), from: None, count: 100, until: None },

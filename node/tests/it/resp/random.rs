@@ -4,7 +4,7 @@
 
 use super::same::Compared;
 use crate::wire::{Client, parts, request, shown, words};
-use sojourn_cluster::region::backend::REQUEST_TIMEOUT;
+use sojourn_cluster::backend::REQUEST_TIMEOUT;
 use sojourn_test_kit::{
     cluster::in_process::{NODES, Region},
     in_one_of,

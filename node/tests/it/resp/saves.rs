@@ -2,7 +2,7 @@
 
 use crate::wire::{Client, bulk, parts, shown};
 use serde_json::{Value, json};
-use sojourn_cluster::region::backend::{Backend, Read};
+use sojourn_cluster::backend::{Backend, Read};
 use sojourn_core::{
     Answer, Key, Projection, Query,
     policy::{ConcurrentSaves, FieldsFormat, Policy},
@@ -62,7 +62,7 @@ pub async fn crossing_saves_keep_each_others_changes(region: &Region) {
     assert!(save(one, "SET s @ XX GET KEEPTTL", &bright).await.contains("dark"));
     // What nobody has changed is as it was written, though JSON libraries write it differently.
     assert_eq!(stored(two, "s").await, r#"{"exact":1.50,"theme":"bright","user":"u7","cart":[1,2]}"#);
-    let namespace = region.node(0).topology().region.namespace("merged").expect("it exists");
+    let namespace = region.node(0).store.topology().region.namespace("merged").expect("it exists");
     let query = Query::Get { key: Key::new(namespace, b"s").expect("a key"), projection: Projection::Summary };
     let Some(Answer::Record(Some(view))) = region.read(0, &[Read { shard: None, query }]).await.pop() else {
         panic!("no session")

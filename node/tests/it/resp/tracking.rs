@@ -2,7 +2,7 @@
 
 use super::same::{Both, Compared};
 use crate::wire::{Client, shown};
-use sojourn_cluster::region::backend::Backend;
+use sojourn_cluster::backend::Backend;
 use sojourn_core::{
     Command, Key, Op, Request,
     policy::{FieldsFormat, Policy},
@@ -15,7 +15,7 @@ const SILENCE: Duration = Duration::from_millis(100);
 
 /// A node refuses `BCAST` until each of its replicas has applied an entry, which may be after the region is ready.
 async fn until_all_replicas_run(region: &Region) {
-    let shards = || region.alive().flat_map(|node| Vec::from_iter(node.topology().shards.values().cloned()));
+    let shards = || region.alive().flat_map(|node| Vec::from_iter(node.store.topology().shards.values().cloned()));
     eventually("all replicas run", async || shards().all(|place| place.applied.is_some())).await;
 }
 
@@ -185,7 +185,7 @@ async fn the_end_of_a_session_is_told(region: &Region) {
     let key = Key::new(DEFAULT_NAMESPACE, b"login").expect("an id");
     let op = Op::Revoke { user: b"ada".as_slice().into(), epoch: 1, count_max: 10 };
     let revoke = Command { request: Request::default(), key, rules: policy.rules(false), touched: None, op };
-    region.node(0).write(vec![revoke]).await.pop().expect("an outcome").expect("the region answers");
+    region.node(0).store.write(vec![revoke]).await.pop().expect("an outcome").expect("the region answers");
     expect_invalid(&mut reader, "login").await;
     reader.expect("GET login", "_").await;
 }

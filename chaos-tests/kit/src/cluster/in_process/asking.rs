@@ -2,11 +2,12 @@
 
 use super::{NODES, Region};
 use crate::{PATIENCE, client::transient::until_available, eventually};
-use sojourn_cluster::region::{
-    RegionNode,
-    admin::bulk::{BulkOperation, BulkOutcome},
-    backend::{Backend, Read, Unavailable},
-    relocation::session_move::{Moved, NotMoved},
+use sojourn_cluster::{
+    admin::session_move::{Moved, NotMoved},
+    backend::{
+        Backend, Read, Unavailable,
+        bulk::{BulkOperation, BulkOutcome},
+    },
 };
 use sojourn_core::{
     Answer, Command, Condition, Expiry, Key, Life, NamespaceId, Op, Outcome, Projection, Query, RegionId, Request,
@@ -31,7 +32,8 @@ use std::{
 impl Region {
     /// What a node answers to queries, once somebody leads the shards.
     pub async fn read(&self, at: usize, queries: &[Read]) -> Vec<Answer> {
-        until_available(async || self.node(at).read(queries.to_vec()).await.into_iter().collect::<Result<_, _>>()).await
+        until_available(async || self.node(at).store.read(queries.to_vec()).await.into_iter().collect::<Result<_, _>>())
+            .await
     }
 
     /// Loses this region's copies of the slot of `id`, which `home` orders, as a bug would; says how many copies the region has
@@ -41,7 +43,7 @@ impl Region {
         let mended = self.mended();
         let deadline = Instant::now() + PATIENCE;
         loop {
-            let led = self.alive().flat_map(RegionNode::led);
+            let led = self.alive().flat_map(|node| node.host.led());
             for led in led.filter(|led| led.sessions().record(&key(id)).is_some_and(|copy| copy.home == home)) {
                 let shards = (0..16).map(|shard| Source { region: home, shard: ShardId(shard) });
                 let followed = shards.filter_map(|source| Some((source, led.sessions().progress(source).cursor?)));
@@ -71,7 +73,7 @@ impl Region {
         let set = Op::Set { value: Box::from(&b"v"[..]), expiry, condition, get: false, owner: None };
         for op in [set, Op::Destroy] {
             let command = Command { request: Request::default(), key: key(id), rules, touched: None, op };
-            let write = async || self.any().write(vec![command.clone()]).await.pop().expect("one");
+            let write = async || self.any().store.write(vec![command.clone()]).await.pop().expect("one");
             let outcome = until_available(write).await;
             assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
         }
@@ -79,31 +81,31 @@ impl Region {
 
     /// How many tombstones the region holds; `None` while a shard has no leader that could say it.
     pub async fn tombstones(&self) -> Option<u64> {
-        let reports = self.alive().next()?.shard_reports().await.ok()?;
+        let reports = self.alive().next()?.store.shard_reports().await.ok()?;
         Some(reports.into_values().map(|report| report.tombs.count).sum())
     }
 
     /// How often the region's nodes have found out which tombstones are known everywhere, and how often in vain.
     pub fn sweeps(&self) -> (u64, u64) {
-        let of = self.alive().map(|node| node.tombstone_check_counts());
+        let of = self.alive().map(|node| node.reporter.tombstone_check_counts());
         let load = |count: &AtomicU64| count.load(Ordering::Relaxed);
         of.fold((0, 0), |(ended, left), sweeps| (ended + load(&sweeps.ended), left + load(&sweeps.left)))
     }
 
     /// Whether a leader of this region has a living copy of the session.
     pub fn has_copy(&self, id: &[u8]) -> bool {
-        let mut led = self.alive().flat_map(RegionNode::led);
+        let mut led = self.alive().flat_map(|node| node.host.led());
         led.any(|led| led.sessions().record(&key(id)).is_some_and(|copy| copy.life == Life::Live))
     }
 
     /// How many copies the region's nodes have mended.
     pub fn mended(&self) -> u64 {
-        self.alive().map(|node| node.repaired_copies().load(Ordering::Relaxed)).sum()
+        self.alive().map(|node| node.reporter.repaired_copies().load(Ordering::Relaxed)).sum()
     }
 
     /// Changes what the region agrees on.
     pub async fn change(&self, command: RegionCommand) -> RegionOutcome {
-        until_available(async || self.any().change_region(command.clone()).await).await
+        until_available(async || self.any().store.change_region(command.clone()).await).await
     }
 
     /// Creates a namespace, and waits until every node knows it.
@@ -128,7 +130,7 @@ impl Region {
 
     /// Waits until what the region agrees on is so, as all its nodes know it.
     pub async fn until(&self, holds: impl Fn(&RegionState) -> bool) {
-        eventually("all nodes know it", async || self.alive().all(|node| holds(&node.topology().region))).await;
+        eventually("all nodes know it", async || self.alive().all(|node| holds(&node.store.topology().region))).await;
     }
 
     /// Waits until the audit log of some node has such a line.
@@ -142,17 +144,17 @@ impl Region {
 
     /// What the region agrees on, as one of its nodes knows it.
     pub fn state(&self) -> Arc<RegionState> {
-        self.any().region()
+        self.any().store.region()
     }
 
     /// Asks once for a change of what the region agrees on.
     pub async fn wish(&self, command: RegionCommand) -> Result<RegionOutcome, Unavailable> {
-        self.any().change_region(command).await
+        self.any().store.change_region(command).await
     }
 
     /// How many sessions of a namespace the region holds, copies of others' included.
     pub fn sessions(&self, namespace: NamespaceId) -> u64 {
-        let led = self.alive().flat_map(RegionNode::led);
+        let led = self.alive().flat_map(|node| node.host.led());
         let usages = led.flat_map(|led| led.sessions().usages());
         usages.filter(|(of, _)| *of == namespace).map(|(_, usage)| usage.sessions).sum()
     }
@@ -187,20 +189,21 @@ impl Region {
     /// Whether this region orders the session under `id` of the default namespace.
     pub async fn orders(&self, id: &[u8]) -> bool {
         let query = Query::GetAtHome { key: key(id), projection: Projection::Summary };
-        let read = async || self.any().read(vec![Read { shard: None, query: query.clone() }]).await.pop().expect("one");
+        let read =
+            async || self.any().store.read(vec![Read { shard: None, query: query.clone() }]).await.pop().expect("one");
         matches!(until_available(read).await, Answer::Seen { view: Some(_), .. })
     }
 
     /// Has a node of this region move the session under `id` of the default namespace to another home.
     pub async fn move_session(&self, id: &[u8], to: RegionId) -> Result<Moved, NotMoved> {
-        self.any().move_session(key(id), to, false).await
+        self.any().operator.move_session(key(id), to, false).await
     }
 
     /// What becomes of a revocation that another region asks for with this epoch.
     pub async fn revoke_at(&self, user: &str, epoch: u64) -> BulkOutcome {
         let op = Op::Revoke { user: user.as_bytes().into(), epoch, count_max: u64::MAX };
         let sweep = BulkOperation { namespace: DEFAULT_NAMESPACE, rules: Policy::default().rules(true), op };
-        until_available(async || self.any().run_bulk(sweep.clone()).await).await
+        until_available(async || self.any().store.run_bulk(sweep.clone()).await).await
     }
 }
 

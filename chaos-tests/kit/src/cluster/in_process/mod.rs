@@ -9,7 +9,7 @@ pub use node::Node;
 use crate::{PATIENCE, eventually, free_ports, until_ok, until_seen};
 use futures::future::join_all;
 use sojourn_client::{Builder, Client};
-use sojourn_cluster::region::{RegionNode, backend::Backend};
+use sojourn_cluster::{backend::Backend, node::RegionNode};
 use sojourn_core::{NodeId, ShardId};
 use sojourn_node::config::{NodeConfig, Texts};
 use std::{
@@ -230,16 +230,16 @@ impl Region {
     pub async fn until_ready(&self) {
         let lives = |leader: NodeId| self.members[position(leader)].alive.is_some();
         let is_ready = |node: &RegionNode| {
-            let topology = node.topology();
+            let topology = node.store.topology();
             let are_led = topology.shards.values().all(|place| place.leader.is_some_and(lives));
-            node.is_ready() && topology.region.world != 0 && are_led
+            node.host.is_ready() && topology.region.world != 0 && are_led
         };
         eventually("the region is ready", async || self.alive().all(is_ready)).await;
     }
 
     /// The node that leads a shard, once there is one: leaders may change at any time where machines are busy.
     pub fn leader(&self, shard: u32) -> usize {
-        let leader = || self.any().topology().shards[&ShardId(shard)].leader.ok_or_else(String::new);
+        let leader = || self.any().store.topology().shards[&ShardId(shard)].leader.ok_or_else(String::new);
         // It may block: nodes have runtimes of their own.
         position(until_seen("the shard has a leader", leader))
     }
@@ -247,7 +247,7 @@ impl Region {
     /// The node that leads each shard, once the region is ready.
     pub async fn leaders(&self) -> Vec<usize> {
         self.until_ready().await;
-        self.any().topology().shards.keys().map(|shard| self.leader(shard.0)).collect()
+        self.any().store.topology().shards.keys().map(|shard| self.leader(shard.0)).collect()
     }
 
     /// The nodes that run.

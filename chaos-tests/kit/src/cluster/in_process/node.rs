@@ -1,6 +1,6 @@
 //! A node in this process. It has a runtime of its own, so that it can die at once with all that it was doing.
 
-use sojourn_cluster::region::RegionNode;
+use sojourn_cluster::node::RegionNode;
 use sojourn_node::{
     config::NodeConfig,
     run::{Listeners, Running},

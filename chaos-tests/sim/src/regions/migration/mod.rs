@@ -11,7 +11,7 @@ pub use users::{Call, read_all};
 use super::Regions;
 use parking_lot::Mutex;
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use sojourn_cluster::region::backend::Backend;
+use sojourn_cluster::backend::Backend;
 use sojourn_core::{Key, NamespaceId, migration::Phase};
 use sojourn_migrate::SimulatedStores;
 use sojourn_storage::env::tasks;
@@ -77,7 +77,7 @@ async fn sample_phases(regions: Arc<Regions>, end: watch::Receiver<bool>) {
 
 fn note_phases(regions: &Regions) {
     let phases = regions.all.iter().flat_map(|world| world.all_running()).filter_map(|running| {
-        Some(running.node.region().namespaces.get(&NAMESPACE)?.policy.moving.migration.as_ref()?.phase)
+        Some(running.node.store.region().namespaces.get(&NAMESPACE)?.policy.moving.migration.as_ref()?.phase)
     });
     if phases.max() >= Some(Phase::Switched) {
         regions.migration.switched_at.lock().push(regions.history.ledger.now());

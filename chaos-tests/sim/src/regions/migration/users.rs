@@ -112,9 +112,9 @@ pub async fn run(regions: Arc<Regions>, user: u64, mut rng: StdRng, end: watch::
             (Some(key), 2) if regions.plan.travels() => {
                 let (to, running) =
                     (RegionId(rng.random_range(0..regions.plan.regions)), regions.all[region].any(&mut rng));
-                drop(
-                    running.map(|running| running.spawn(|node| async move { node.move_session(key, to, false).await })),
-                );
+                drop(running.map(|running| {
+                    running.spawn(|node| async move { node.operator.move_session(key, to, false).await })
+                }));
                 continue;
             }
             (Some(key), 2..6) if born_in == Some(region) => (key, Request::Set(written)),

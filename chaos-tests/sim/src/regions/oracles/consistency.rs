@@ -10,7 +10,7 @@ use crate::{
         samples::SAMPLE_EVERY,
     },
 };
-use sojourn_cluster::region::remote::staleness::LOST_AFTER;
+use sojourn_cluster::shards::staleness::LOST_AFTER;
 use sojourn_core::{Key, key_leases::LEASE_MS, policy::Consistency};
 use std::time::Duration;
 

@@ -40,7 +40,7 @@ use super::{
     workload::{Nature, Session},
 };
 use crate::{exemptions, oracles::Findings, plan::Losses};
-use sojourn_cluster::region::remote::staleness::STALE_MAX;
+use sojourn_cluster::shards::staleness::STALE_MAX;
 use sojourn_core::{Command, Key, Op, Outcome, RegionId, State, minted_ids};
 use std::{collections::BTreeMap, time::Duration};
 

@@ -3,7 +3,7 @@
 
 use super::{PATIENCE, Player, faults};
 use crate::asking::{self, nameless, set};
-use sojourn_cluster::region::admin::status::GroupName;
+use sojourn_cluster::status::GroupName;
 use sojourn_core::{Answer, Expiry};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -36,7 +36,7 @@ async fn play_once(player: &mut Player) -> Option<()> {
     faults::cut(&regions, &there, true, true);
     let written = deposed.write(nameless(&key, set(b"new", Expiry::Never)));
     let (node, to) = (deposed.node.clone(), world.machines[new].id);
-    drop(deposed.life.spawn(async move { node.transfer_leader(GroupName::Shard(shard), to).await }));
+    drop(deposed.life.spawn(async move { node.operator.transfer_leader(GroupName::Shard(shard), to).await }));
     sleep(COPIED_WITHIN).await;
     faults::cut(&regions, &back, true, true);
     faults::cut(&regions, &there, true, false);

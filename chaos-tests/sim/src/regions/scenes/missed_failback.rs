@@ -3,7 +3,7 @@
 
 use super::{CHANGED_HANDS_WITHIN, PATIENCE, Player, faults};
 use crate::{asking::set, clock::until};
-use sojourn_cluster::region::backend::Backend;
+use sojourn_cluster::backend::Backend;
 use sojourn_core::{
     Expiry, RegionId,
     control::{Cause, ControlCommand},
@@ -37,7 +37,8 @@ pub async fn play(mut player: Player) {
 /// Has another region act for one that runs, and says which.
 pub async fn replace(player: &mut Player, home: usize) -> Option<usize> {
     let running = player.node(home)?;
-    let (control, region, at) = (running.control.clone()?, RegionId(u16::try_from(home).ok()?), running.node.now_ms());
+    let (control, region, at) =
+        (running.control.clone()?, RegionId(u16::try_from(home).ok()?), running.node.store.now_ms());
     let fence = ControlCommand::Fence { region, cause: Cause::Operator { force: false }, at };
     // The control group may have lost its leader.
     let fencing = async move {

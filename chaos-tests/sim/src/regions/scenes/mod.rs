@@ -135,7 +135,7 @@ impl Player {
     /// Whether a region has a living copy of a session.
     fn has_living(&self, region: usize, key: &Key) -> bool {
         let world = &self.regions.all[region];
-        let sessions = world.running(0).and_then(|running| running.node.sessions(world.slots().shard(key.slot())));
+        let sessions = world.running(0).and_then(|running| running.node.host.sessions(world.slots().shard(key.slot())));
         sessions.and_then(|sessions| sessions.record(key)).is_some_and(|record| record.life == Life::Live)
     }
 

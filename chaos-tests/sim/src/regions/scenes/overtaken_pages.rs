@@ -7,7 +7,7 @@ use crate::{
     world::World,
 };
 use rand::{Rng, seq::IndexedRandom};
-use sojourn_cluster::region::admin::status::GroupName;
+use sojourn_cluster::status::GroupName;
 use sojourn_core::{Expiry, Key, NodeId, ShardId, Slot, ids::SLOTS};
 use std::{sync::Arc, time::Duration};
 
@@ -96,7 +96,8 @@ async fn lead_apart(player: &mut Player, world: &Arc<World>, one: ShardId, other
         let running = world.running(leader)?;
         let node = running.node.clone();
         // Whether it has handed over shows below.
-        let _asked = running.life.spawn(async move { node.transfer_leader(GroupName::Shard(one), target).await }).await;
+        let _asked =
+            running.life.spawn(async move { node.operator.transfer_leader(GroupName::Shard(one), target).await }).await;
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     (world.leader(one)? != world.leader(other)?).then_some(())
@@ -110,7 +111,7 @@ async fn move_slots(
     range: (Slot, Slot),
 ) -> Option<()> {
     let (world, until) = (player.regions.all[region].clone(), player.regions.history.ledger.now() + MOVED_WITHIN);
-    let asked = player.node(region)?.spawn(|node| async move { node.move_slots(from, to, range).await });
+    let asked = player.node(region)?.spawn(|node| async move { node.operator.move_slots(from, to, range).await });
     // Whether they have gone shows in the table.
     let _answer = tokio::time::timeout(MOVED_WITHIN, asked).await;
     while [range.0, range.1].iter().any(|slot| world.slots().shard(*slot) != to) {

@@ -5,8 +5,8 @@ use crate::{asking::create, world::Running};
 use rand::Rng;
 use sojourn_cluster::{
     api::{Api, NamespaceScope},
-    region::backend::Backend,
-    world::routing::{
+    backend::Backend,
+    geo::{
         geo_ip::Geo,
         home_choice::{DefaultRegion, HomeChooser, HomeOptions, Region, SingleRegion},
     },
@@ -46,11 +46,11 @@ pub async fn play(mut player: Player) {
 }
 
 async fn revoke(running: Running, geo: Arc<Geo>, user: Box<[u8]>) {
-    let state = running.node.region();
+    let state = running.node.store.region();
     let here = Region { id: state.region, name: state.name.clone(), coordinates: None, open: true };
     let options = HomeOptions { countries: Countries::default(), default: DefaultRegion::Asked };
     let chooser = HomeChooser::new(geo, Arc::new(SingleRegion::new(here)), options);
-    let api = Api::new(Arc::new(running.node.clone()), Arc::new(chooser));
+    let api = Api::new(Arc::new(running.node.store.clone()), Arc::new(chooser));
     if let Some(scope) = NamespaceScope::of(&state, DEFAULT_NAMESPACE, None) {
         // Whoever is not told of it does not know whether the user is revoked, and whoever is told of it in time relies on it.
         let _told = api.revoke(&scope, Revoke { user, wait: PATIENCE }).await;

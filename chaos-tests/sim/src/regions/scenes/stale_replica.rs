@@ -3,7 +3,7 @@
 
 use super::{PATIENCE, Player};
 use crate::{asking::set, clock::until};
-use sojourn_cluster::region::{admin::status::GroupName, remote::staleness::STALE_MAX};
+use sojourn_cluster::{shards::staleness::STALE_MAX, status::GroupName};
 use sojourn_core::{Expiry, Key};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -48,6 +48,10 @@ async fn change_leader(player: &Player, region: usize, key: &Key) -> Option<()> 
     let old = world.leader(shard)?;
     let new = (old + 1) % world.machines.len();
     let to = world.machines[new].id;
-    drop(world.running(old)?.spawn(|node| async move { node.transfer_leader(GroupName::Shard(shard), to).await }));
+    drop(
+        world
+            .running(old)?
+            .spawn(|node| async move { node.operator.transfer_leader(GroupName::Shard(shard), to).await }),
+    );
     timeout(PATIENCE, until(10, || world.leader(shard) == Some(new))).await.ok()
 }

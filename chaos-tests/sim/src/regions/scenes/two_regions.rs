@@ -2,7 +2,7 @@
 
 use super::Player;
 use crate::asking::set;
-use sojourn_cluster::region::backend::Backend;
+use sojourn_cluster::backend::Backend;
 use sojourn_core::{Expiry, RegionId};
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ pub async fn play(mut player: Player) {
 async fn decide(player: &mut Player, asked: usize, lost: usize) {
     let Some(running) = player.node(asked) else { return };
     let Some(control) = running.control.clone() else { return };
-    let (region, at) = (RegionId(u16::try_from(lost).unwrap_or(0)), running.node.now_ms());
+    let (region, at) = (RegionId(u16::try_from(lost).unwrap_or(0)), running.node.store.now_ms());
     // If it was not agreed on, it is said again.
     let _agreed = running.life.spawn(async move { control.fail_over(region, true, at).await }).await;
 }

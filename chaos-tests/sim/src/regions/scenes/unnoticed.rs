@@ -11,7 +11,7 @@ use crate::{
 };
 use futures::future::join_all;
 use rand::Rng;
-use sojourn_cluster::region::backend::{Backend, Read};
+use sojourn_cluster::backend::{Backend, Read};
 use sojourn_core::{Answer, Expiry, Key, Outcome};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -89,7 +89,8 @@ async fn oldest_copy_within(regions: &Regions, time: Duration) -> Duration {
     let (until, mut oldest) = (Instant::now() + time, Duration::ZERO);
     while Instant::now() < until {
         let nodes = regions.all.iter().flat_map(|world| world.all_running());
-        oldest = nodes.flat_map(|running| running.node.stream_lags()).map(|(_, lag)| lag.age).fold(oldest, Ord::max);
+        oldest =
+            nodes.flat_map(|running| running.node.host.stream_lags()).map(|(_, lag)| lag.age).fold(oldest, Ord::max);
         sleep(Duration::from_millis(50)).await;
     }
     oldest
@@ -126,8 +127,8 @@ async fn longest_refusal(regions: &Regions, keys: &[Key], event: impl Future<Out
 async fn visit(regions: &Regions, region: usize, key: &Key) -> Option<()> {
     let key = key.clone();
     let visiting = regions.all[region].running(0)?.spawn(|node| async move {
-        let read = node.read(vec![Read { shard: None, query: asking::get(&key) }]).await;
-        let written = node.write(vec![nameless(&key, set(b"visited", Expiry::Never))]).await;
+        let read = node.store.read(vec![Read { shard: None, query: asking::get(&key) }]).await;
+        let written = node.store.write(vec![nameless(&key, set(b"visited", Expiry::Never))]).await;
         (read, written)
     });
     let (read, written) = visiting.await.ok()?;

@@ -10,10 +10,7 @@ use crate::{
 use axum::{Json, http::StatusCode};
 use sojourn_cluster::{
     api::Horizon,
-    region::{
-        asking,
-        backend::{Backend, Read},
-    },
+    backend::{Backend, Read, asking},
 };
 use sojourn_core::{
     Answer, Key, NamespaceId, Projection, Query,
@@ -47,7 +44,7 @@ pub async fn export(node: Node, Body(body): Body<ExportSessions>) -> Result<Json
     if from.is_none() {
         tracing::info!(target: "audit", namespace = namespace.name, sealed, "exporting sessions");
     }
-    let backend: &dyn Backend = if sealed { &node.admin } else { &*node.backend };
+    let backend: &dyn Backend = if sealed { &node.admin.store } else { &*node.backend };
     let (mut sessions, mut looked) = (Vec::new(), 0);
     while let Some(from) = next.filter(|_| sessions.is_empty() && looked < LOOKED_MAX) {
         let run = node.backend.region().slots.run_of(from.slot);

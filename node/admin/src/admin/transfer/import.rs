@@ -16,8 +16,10 @@ use crate::{
 use axum::{Json, http::StatusCode};
 use sojourn_cluster::{
     api::Horizon,
-    pipeline::admit::quota::{Full, check_full},
-    region::backend::{COPY_IN_SINCE, LISTS_SINCE, Read, Unavailable},
+    backend::{
+        COPY_IN_SINCE, LISTS_SINCE, Read, Unavailable,
+        admit::quota::{Full, check_full},
+    },
 };
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{

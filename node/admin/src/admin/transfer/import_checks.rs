@@ -1,13 +1,13 @@
 //! Checks sessions that come from a file against the namespace that they go to: what one by one can be said of them.
 
 use crate::api::{PortableSession, Rejected, Unreadable};
-use sojourn_cluster::{
-    api::json,
-    pipeline::admit::{
+use sojourn_cluster::backend::{
+    Backend,
+    admit::{
         ids::{BadId, check_id},
         redaction,
     },
-    region::backend::Backend,
+    json,
 };
 use sojourn_core::{
     Fields, Incarnation, Key, KeyError, Kind, Owner, RegionId, Stamp, Version, View,

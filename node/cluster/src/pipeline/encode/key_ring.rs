@@ -3,6 +3,7 @@
 //! A ring is a text with one key a line, `NAME BASE64-OF-32-BYTES`, the newest one first. All of its keys open; which one
 //! encrypts is agreed on: see [`super::rotation`]. `#` begins a comment.
 
+use crate::rpc::messages::status::KeyMark;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use parking_lot::RwLock;
 use ring::{
@@ -10,7 +11,6 @@ use ring::{
     error::Unspecified,
     hmac,
 };
-use sojourn_proto::wire_struct;
 use std::{fmt, sync::Arc};
 
 /// The size of a key.
@@ -35,17 +35,6 @@ pub enum BadRing {
     #[error("the key ring contains no key; generate one with `sojourn keys new`")]
     Empty,
 }
-
-/// A key as nodes tell each other of it.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct KeyMark {
-    /// Its name.
-    pub name: String,
-    /// A number that follows from the secret, and does not give it away.
-    pub check: u64,
-}
-
-wire_struct!(KeyMark { name, check });
 
 /// One key.
 #[derive(Clone)]

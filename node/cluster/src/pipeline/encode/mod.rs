@@ -26,35 +26,31 @@ mod tests;
 pub(super) mod writes;
 
 pub use envelope::EnvelopeError;
-pub use key_ring::{KeyMark, KeyRing, Keys};
+pub use key_ring::{KeyRing, Keys};
 
-use crate::region::{RegionNode, backend::Unavailable};
+use super::store::Store;
+use crate::{backend::Unavailable, status::Reporter};
 use forms::Forms;
-use resealing::{Resealing, run_resealing};
-use rotation::run_rotation;
+use resealing::Resealing;
 use sojourn_core::{Key, NamespaceId, Outcome, region::RegionState};
-use sojourn_storage::env::{Random, spawn};
+use sojourn_storage::env::Random;
 use std::sync::Arc;
 
 /// The state of the encode stage.
-#[derive(Default)]
-pub(crate) struct Codec {
+pub struct Codec {
+    /// The later stages.
+    pub(crate) store: Store,
+    pub(crate) reporter: Arc<Reporter>,
     /// The keys that encrypt the values of sessions.
-    key_ring: Arc<KeyRing>,
+    pub(crate) key_ring: Arc<KeyRing>,
     /// How far this node is with re-encoding sessions that are stored in an outdated form.
-    pub resealing: Resealing,
+    pub(crate) resealing: Arc<Resealing>,
 }
 
-impl RegionNode {
+impl Codec {
     /// The keys of this node; none at first.
     pub fn key_ring(&self) -> &Arc<KeyRing> {
-        &self.encode.key_ring
-    }
-
-    /// Starts key rotation and re-encoding in the background. Called once.
-    pub fn start_codec_tasks(&self) {
-        drop(spawn(run_rotation(self.downgrade())));
-        drop(spawn(run_resealing(self.downgrade())));
+        &self.key_ring
     }
 }
 
@@ -72,8 +68,8 @@ pub(super) struct Known<'a> {
 }
 
 impl<'a> Known<'a> {
-    pub fn of(node: &'a RegionNode) -> Self {
-        Self { region: node.host.region(), keys: node.key_ring().keys(), random: &*node.host.env.random }
+    pub fn of(codec: &'a Codec) -> Self {
+        Self { region: codec.store.host.region(), keys: codec.key_ring().keys(), random: &*codec.store.host.env.random }
     }
 
     /// The forms of a namespace; `None` if its values are left as they are.

@@ -4,18 +4,18 @@
 //! The leader of each shard goes through its sessions, a few at a time: at once when a namespace's settings have changed, and then
 //! again and again with long rests. It also counts how many sessions need each key, so that nobody drops one too early.
 
-use super::{
-    envelope::key_of,
-    forms::Forms,
-    key_ring::{KeyMark, Keys},
+use super::{Codec, envelope::key_of, forms::Forms, key_ring::Keys};
+use crate::{
+    controller::{Controller, Next, Schedule, StepError, StepResult},
+    routing::ForwardScope,
+    rpc::messages::status::SealingStatus,
+    shards::Shard,
 };
-use crate::region::{RegionNode, node::WeakNode, remote::ForwardScope, shards::Shard};
 use parking_lot::Mutex;
 use sojourn_core::{
     Body, Command, Fields, Key, Life, NamespaceId, Op, Outcome, Record, ShardId, SlotTable, State, policy::Envelope,
     region::RegionState, state::JOURNAL,
 };
-use sojourn_proto::wire_struct;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
@@ -35,23 +35,6 @@ const PAUSE: Duration = Duration::from_millis(100);
 const REST: Duration = Duration::from_secs(10);
 const RESTS_PER_ROUND: u32 = 20;
 
-/// What a node tells of its keys and of the sessions in the shards that it leads.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SealingStatus {
-    /// Its keys, in order.
-    pub keys: Vec<KeyMark>,
-    /// How many sessions need each key, as last counted.
-    pub sessions: BTreeMap<String, u64>,
-    /// How many sessions lie in another form than they should.
-    pub waiting: u64,
-    /// Whether all sessions were looked at since the settings changed last, and everything is as it should be.
-    pub is_done: bool,
-    /// How many sessions this node has stored anew since its start.
-    pub recast_total: u64,
-}
-
-wire_struct!(SealingStatus { keys, sessions, waiting, is_done, recast_total });
-
 /// How the namespaces that may have values in another form want them.
 type Settings = BTreeMap<NamespaceId, Envelope>;
 
@@ -66,14 +49,6 @@ impl Resealing {
         let (status, settings) = &*known;
         let is_done = status.is_done && *settings == wanted(region);
         SealingStatus { keys: keys.marks(), is_done, ..status.clone() }
-    }
-}
-
-impl RegionNode {
-    /// Whether all sessions of this region are stored as their namespaces want.
-    pub async fn is_resealed(&self) -> bool {
-        let members = self.status().await.members;
-        members.values().all(|member| member.node.as_ref().is_some_and(|node| node.sealing.is_done))
     }
 }
 
@@ -107,6 +82,8 @@ struct Round {
     /// How many times it was worked on.
     steps: u32,
     rests_until: Option<Instant>,
+    /// Why the previous round was abandoned.
+    failure: Option<StepError>,
 }
 
 impl Round {
@@ -131,37 +108,55 @@ fn wanted(region: &RegionState) -> Settings {
 }
 
 /// Goes through the shards that this node leads.
-pub(crate) async fn run_resealing(node: WeakNode) {
-    let (mut rounds, mut settings) = (BTreeMap::<ShardId, Round>::new(), Settings::new());
-    let mut slots = SlotTable::even(1);
-    loop {
-        tokio::time::sleep(PAUSE).await;
-        let Some(node) = node.upgrade() else { return };
-        let region = node.host.region();
+pub(crate) struct Reencryption {
+    codec: Arc<Codec>,
+    rounds: BTreeMap<ShardId, Round>,
+    settings: Settings,
+    slots: SlotTable,
+}
+
+impl Reencryption {
+    pub fn new(codec: Arc<Codec>) -> Self {
+        Self { codec, rounds: BTreeMap::new(), settings: Settings::new(), slots: SlotTable::even(1) }
+    }
+}
+
+impl Controller for Reencryption {
+    const NAME: &'static str = "reencryption";
+
+    fn schedule(&self) -> Schedule {
+        Schedule::every(PAUSE).delayed()
+    }
+
+    async fn step(&mut self) -> StepResult {
+        let Self { codec, rounds, settings, slots } = self;
+        let region = codec.store.host.region();
         let now = wanted(&region);
-        if now != settings {
-            settings = now;
+        if now != *settings {
+            *settings = now;
             rounds.clear();
         }
-        if region.slots != slots {
-            let takers = takers(&slots, &region.slots);
+        if region.slots != *slots {
+            let takers = takers(slots, &region.slots);
             rounds.iter_mut().filter(|(shard, _)| takers.contains(*shard)).for_each(|(_, round)| round.doubt());
             slots.clone_from(&region.slots);
         }
-        let shards = if settings.is_empty() { Vec::new() } else { node.host.shards.led() };
+        let shards = if settings.is_empty() { Vec::new() } else { codec.store.host.shards.led() };
         rounds.retain(|id, _| shards.iter().any(|(led, _)| led == id));
         for (id, shard) in &shards {
             let round = rounds.entry(*id).or_default();
             if round.rests_until.is_some_and(|until| Instant::now() < until) {
                 continue;
             }
-            if let Err(error) = go_on(&node, &region, shard, round).await {
+            if let Err(error) = go_on(codec, &region, shard, round).await {
                 tracing::warn!(shard = id.0, %error, "re-encoding of stored sessions failed; will retry");
                 let rests_until = Some(Instant::now() + REST);
-                *round = Round { last: round.last.take(), rests_until, ..Round::default() };
+                *round =
+                    Round { last: round.last.take(), rests_until, failure: Some(error.into()), ..Round::default() };
             }
         }
-        node.encode.resealing.note(&settings, rounds.values());
+        codec.resealing.note(settings, rounds.values());
+        rounds.values().find_map(|round| round.failure.clone()).map_or(Ok(Next::Scheduled), Err)
     }
 }
 
@@ -186,7 +181,7 @@ impl Resealing {
 }
 
 /// Looks at the next sessions of a shard.
-async fn go_on(node: &RegionNode, region: &RegionState, shard: &Shard, round: &mut Round) -> io::Result<()> {
+async fn go_on(codec: &Codec, region: &RegionState, shard: &Shard, round: &mut Round) -> io::Result<()> {
     let machine = shard.group.machine();
     let (looked, is_over) = machine.audit(|state| next_sessions(state, round.after.as_ref()));
     round.after = looked.last().map(|(key, ..)| key.clone());
@@ -200,7 +195,7 @@ async fn go_on(node: &RegionNode, region: &RegionState, shard: &Shard, round: &m
         let record = if record.is_cold() { machine.whole(&key).await? } else { Some(record) };
         sessions.extend(record.map(|record| (key, record, is_ours)));
     }
-    recast(node, region, &sessions, &mut round.found).await;
+    recast(codec, region, &sessions, &mut round.found).await;
     if is_over {
         let found = std::mem::take(&mut round.found);
         let rest = match (found.changed, found.waiting) {
@@ -227,11 +222,11 @@ fn next_sessions(state: &State, after: Option<&Key>) -> (Vec<(Key, Arc<Record>, 
 }
 
 /// Stores those of these sessions anew that need it, and counts the keys that all of them need.
-async fn recast(node: &RegionNode, region: &RegionState, sessions: &[(Key, Arc<Record>, bool)], found: &mut Found) {
+async fn recast(codec: &Codec, region: &RegionState, sessions: &[(Key, Arc<Record>, bool)], found: &mut Found) {
     let (mut commands, mut former) = (Vec::new(), Vec::new());
     for (key, record, is_ours) in sessions {
         let Body::Hot(fields) = &record.body else { continue };
-        match recast_fields(node, region, key, record, fields) {
+        match recast_fields(codec, region, key, record, fields) {
             Some(recast) if recast.is_empty() => found.count(keys_of(fields)),
             Some(recast) if *is_ours => {
                 commands.push(command(region, key, record, recast));
@@ -248,7 +243,7 @@ async fn recast(node: &RegionNode, region: &RegionState, sessions: &[(Key, Arc<R
         return;
     }
     let used: Vec<Option<String>> = commands.iter().map(|command| used_key(region, &command.key)).collect();
-    let written = node.clone().write_within(ForwardScope::Region, commands).await;
+    let written = codec.store.write_within(ForwardScope::Region, commands).await;
     let mut recast = 0;
     for ((outcome, fields), used) in written.into_iter().zip(former).zip(used) {
         match outcome {
@@ -268,19 +263,13 @@ async fn recast(node: &RegionNode, region: &RegionState, sessions: &[(Key, Arc<R
         }
     }
     found.changed += recast;
-    node.encode.resealing.count(recast);
+    codec.resealing.count(recast);
 }
 
 /// The fields of a session that have to be stored anew; `None` if that is not possible.
-fn recast_fields(
-    node: &RegionNode,
-    region: &RegionState,
-    key: &Key,
-    record: &Record,
-    fields: &Fields,
-) -> Option<Fields> {
-    let keys = node.key_ring().keys();
-    match Forms::of(region, key.namespace(), &keys, &*node.host.env.random) {
+fn recast_fields(codec: &Codec, region: &RegionState, key: &Key, record: &Record, fields: &Fields) -> Option<Fields> {
+    let keys = codec.key_ring().keys();
+    match Forms::of(region, key.namespace(), &keys, &*codec.store.host.env.random) {
         Some(forms) => forms.recast(key, record.kind, fields).ok(),
         // An entry of the journal stays as it is until it expires.
         None => Some(Fields::new()),

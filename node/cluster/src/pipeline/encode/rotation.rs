@@ -3,29 +3,40 @@
 //! The choice is one of the namespace's settings. So all nodes go by it, also while others are away, and no node encrypts with a key
 //! that another one lacks. A key that was put in front of the others takes over by itself once all nodes say that they have it.
 
-use super::key_ring::KeyMark;
-use crate::region::{
-    RegionNode,
+use super::Codec;
+use crate::{
     backend::{Backend, Unavailable},
-    coordinator::keep_trying,
-    node::WeakNode,
+    controller::{Controller, Next, Schedule, StepResult},
+    rpc::{Handlers, forwarding::WireResult, messages::status::KeyMark, remote},
 };
 use sojourn_core::{
     RegionId,
     policy::{Namespace, Policy},
     region::{RegionCommand, RegionOutcome, RegionState},
 };
+use std::{sync::Arc, time::Duration};
 
 /// The format that has encrypted values.
 const SEALED_SINCE: u8 = 7;
 
-impl RegionNode {
+/// How often the coordinator looks for a newer key.
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+
+impl Codec {
+    pub(crate) fn serve_remote(self: &Arc<Self>, handlers: &mut Handlers) {
+        handlers.spawn(
+            remote::SEALING_KEYS,
+            self,
+            |codec, ()| async move { Ok(WireResult(codec.region_keys().await)) },
+        );
+    }
+
     /// Names the key in a change that makes a namespace encrypt its values.
     ///
     /// # Errors
     /// Not every node has a key. The text names one that lacks it.
     pub(crate) async fn with_sealing_key(&self, mut command: RegionCommand) -> Result<RegionCommand, Unavailable> {
-        let region = self.region();
+        let region = self.store.region();
         let seals = |name: &str| {
             let known = region.namespaces.values().find(|namespace| namespace.name == name);
             known.is_some_and(|known| known.policy.envelope.seal)
@@ -36,7 +47,7 @@ impl RegionNode {
             _other => false,
         };
         // An earlier format is refused where the change is agreed on.
-        if !begins || self.written_format() < SEALED_SINCE {
+        if !begins || self.store.written_format() < SEALED_SINCE {
             return Ok(command);
         }
         let first = self.shared_keys().await?.into_iter().next();
@@ -53,7 +64,7 @@ impl RegionNode {
     /// A node does not answer, or has no key at all.
     pub(crate) async fn region_keys(&self) -> Result<Vec<KeyMark>, Unavailable> {
         let mut shared = self.key_ring().keys().marks();
-        for member in self.status().await.members.into_values() {
+        for member in self.reporter.status().await.members.into_values() {
             let name = member.member.name;
             let Some(node) = member.node else {
                 return Err(Unavailable::Refused(format!(
@@ -75,9 +86,9 @@ impl RegionNode {
     /// The keys that every node of every region has, at least one.
     async fn shared_keys(&self) -> Result<Vec<KeyMark>, Unavailable> {
         let mut shared = self.region_keys().await?;
-        if let Some(router) = self.host.router().map_err(|_| Unavailable::Loading)? {
+        if let Some(router) = self.store.host.router().map_err(|_| Unavailable::Loading)? {
             for region in router.regions.regions() {
-                let theirs = router.regions.sealing_keys(region).await?;
+                let theirs = self.store.host.region_client()?.call(remote::SEALING_KEYS, region, ()).await?.0?;
                 shared.retain(|key| theirs.contains(key));
             }
         }
@@ -90,15 +101,15 @@ impl RegionNode {
 
     /// Has namespaces encrypt with a newer key, if every node has it.
     async fn rotate(&self) -> Result<(), Unavailable> {
-        let (keys, others) = (self.key_ring().keys().marks(), self.other_regions());
-        let names: Vec<String> = behind(&self.region(), &others, &keys).map(|one| one.name.clone()).collect();
+        let (keys, others) = (self.key_ring().keys().marks(), self.store.other_regions());
+        let names: Vec<String> = behind(&self.store.region(), &others, &keys).map(|one| one.name.clone()).collect();
         if names.is_empty() {
             return Ok(());
         }
         let shared = self.shared_keys().await?;
         for name in names {
             // That has taken a while, in which an operator may have changed other settings.
-            let region = self.region();
+            let region = self.store.region();
             let Some(Namespace { policy, .. }) = behind(&region, &others, &keys).find(|one| one.name == name) else {
                 continue;
             };
@@ -108,7 +119,7 @@ impl RegionNode {
             let mut policy: Policy = policy.clone();
             policy.envelope.key.clone_from(&key.name);
             let change = RegionCommand::SetNamespace { name: name.clone(), policy };
-            if let RegionOutcome::Refused(refusal) = self.change_region(change).await? {
+            if let RegionOutcome::Refused(refusal) = self.store.change_region(change).await? {
                 return Err(Unavailable::Refused(refusal.to_string()));
             }
             tracing::info!(namespace = name, key = key.name, "rotated the encryption key of a namespace");
@@ -135,10 +146,26 @@ fn newer<'a>(keys: &'a [KeyMark], name: &str) -> &'a [KeyMark] {
     &keys[..keys.iter().position(|key| key.name == name).unwrap_or(keys.len())]
 }
 
-/// Looks for newer keys while this node leads the system group.
-pub(crate) async fn run_rotation(node: WeakNode) {
-    let complain = |reason: &str| tracing::warn!(reason, "cannot activate the first key of the key ring yet");
-    keep_trying(node, |node| Box::pin(node.rotate()), complain).await;
+/// Activates a newer key once every node has it.
+pub(crate) struct KeyRotation {
+    pub codec: Arc<Codec>,
+}
+
+impl Controller for KeyRotation {
+    const NAME: &'static str = "key_rotation";
+
+    fn schedule(&self) -> Schedule {
+        Schedule::every(LOOK_EVERY).on_coordinator().delayed()
+    }
+
+    async fn step(&mut self) -> StepResult {
+        self.codec.rotate().await?;
+        Ok(Next::Scheduled)
+    }
+
+    fn on_new_error(&self, reason: &str) {
+        tracing::warn!(reason, "cannot activate the first key of the key ring yet");
+    }
 }
 
 #[cfg(test)]

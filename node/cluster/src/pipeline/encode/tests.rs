@@ -7,7 +7,7 @@ use super::{
     key_ring::Keys,
     prepared::{Plan, answering},
 };
-use crate::region::asking::as_session;
+use crate::backend::asking::as_session;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use proptest::prelude::*;
 use sojourn_core::{

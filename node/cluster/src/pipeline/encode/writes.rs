@@ -6,13 +6,9 @@ use super::{
     prepared::{Plan, answering},
 };
 use crate::{
+    backend::{Backend, Read, Results, Unavailable, asking::as_session},
     drafting::{Attempt, until_written},
-    pipeline::{Pipeline, Results, reply::Reply},
-    region::{
-        asking::as_session,
-        backend::{Backend, Read, Unavailable},
-        relocation::rename::rename,
-    },
+    pipeline::{Pipeline, rename::rename, reply::Reply},
 };
 use futures::future::join_all;
 use parking_lot::Mutex;
@@ -40,7 +36,7 @@ fn policy<'a>(region: &'a RegionState, key: &Key) -> Option<&'a Policy> {
 impl Pipeline {
     /// Writes commands that [need this stage](needs_codec). Their outcomes are decoded.
     pub(in crate::pipeline) async fn write_encoded(self, mut commands: Vec<Command>) -> Results<Outcome> {
-        let region = self.node.region();
+        let region = self.codec.store.region();
         let may_be_stored = |command: &Command| {
             policy(&region, &command.key).is_some_and(|policy| policy.envelope.is_used || adds_stored(&command.op))
         };
@@ -54,14 +50,14 @@ impl Pipeline {
 
     /// Writes commands that do not compute with contents, as one batch.
     async fn write_together(&self, mut commands: Vec<Command>) -> Results<Outcome> {
-        let (mut refused, known) = (Vec::new(), Known::of(&self.node));
+        let (mut refused, known) = (Vec::new(), Known::of(&self.codec));
         for (at, Command { key, op, .. }) in commands.iter_mut().enumerate() {
             let covered = known.forms(key.namespace()).map_or(Ok(()), |forms| forms.cover(key, op));
             refused.extend(covered.err().map(|error| (at, error)));
         }
         refused.iter().rev().for_each(|(at, _)| drop(commands.remove(*at)));
         let reply = Reply::to_writes(None, &commands);
-        let mut outcomes = reply.decode_outcomes(&self.node, self.node.write(commands).await);
+        let mut outcomes = reply.decode_outcomes(&self.codec, self.codec.store.write(commands).await);
         refused.into_iter().for_each(|(at, error)| outcomes.insert(at, Err(error.into())));
         outcomes
     }
@@ -143,7 +139,7 @@ impl Pipeline {
         let op = Op::Prepared { seen: std::mem::take(&mut plan.seen), steps };
         let Command { request, key, rules, .. } = command;
         let written = Command { request: *request, key: key.clone(), rules: *rules, touched: None, op };
-        Ok(match self.node.write_one(written).await? {
+        Ok(match self.codec.store.write_one(written).await? {
             Outcome::Refused(Refusal::Unprepared) => Attempt::InVain,
             Outcome::Refused(Refusal::UsedBefore { keys }) => {
                 used.lock().extend(keys);
@@ -151,7 +147,7 @@ impl Pipeline {
             }
             Outcome::Refused(Refusal::CrossSlot) => Attempt::Done(self.write_apart(command).await?),
             Outcome::Many(logged) => {
-                let logged = Known::of(&self.node).open_outcome(&of_steps, Outcome::Many(logged))?;
+                let logged = Known::of(&self.codec).open_outcome(&of_steps, Outcome::Many(logged))?;
                 Attempt::Done(plan.outcome(if let Outcome::Many(logged) = &logged { logged } else { &[] }))
             }
             refused => Attempt::Done(refused),
@@ -164,8 +160,8 @@ impl Pipeline {
         sessions: Vec<(Key, Option<Box<View>>)>,
         used: &BTreeSet<Key>,
     ) -> Result<Plan, Unavailable> {
-        let known = Known::of(&self.node);
-        let at = (known.region.region, self.node.now_ms());
+        let known = Known::of(&self.codec);
+        let at = (known.region.region, self.codec.store.now_ms());
         let plan = known.forms(command.key.namespace()).map(|forms| Plan::new(&forms, command, sessions, used, at));
         // The namespace was dropped, or begins to move, in this moment.
         Ok(plan.ok_or(Unavailable::Loading)??)

@@ -1,23 +1,19 @@
 //! Takes the requests that need a [`Mover`] to the node that serves their sessions, and retries them while that changes.
 
-use super::{MigrationRouter, apart, migration_of};
+use super::{MigrationRouter, apart};
 use crate::{
-    pipeline::{
-        Results,
-        route::{RETRY_AFTER_MS, leader_cache::KnownLeader, request_age::RequestAge},
+    backend::{
+        RETRY_AFTER_MS, Results, Unavailable,
+        moving::{FENCED_MIGRATION_SINCE, Mover, MovingAnswer, MovingRequest, migration_of},
+        only,
     },
-    region::{
-        RegionNode,
-        backend::{Unavailable, only},
-        moving::{FENCED_MIGRATION_SINCE, Mover, MovingAnswer, MovingRequest},
-        remote::{ForwardScope, reads::as_asked},
-        rpc_messages::{self, WireResult},
-    },
+    pipeline::route::leader_cache::KnownLeader,
+    routing::{ForwardScope, reads::as_asked},
+    rpc::{Handlers, Responder, STARTING, encoding::Raw, forwarding::WireResult, local, request_age::RequestAge},
 };
 use bytes::Bytes;
 use futures::future::{join, join_all};
 use sojourn_consensus::{
-    peers::Reply,
     shard::WriteError,
     trace::{Reason, waiting},
 };
@@ -26,7 +22,6 @@ use sojourn_core::{
     migration::{Migration, Phase, named_sessions},
     region::RegionState,
 };
-use sojourn_proto::wire::encode_in;
 use sojourn_storage::env::spawn;
 use std::{
     collections::BTreeMap,
@@ -68,15 +63,14 @@ impl Place {
     }
 }
 
-impl RegionNode {
+impl MigrationRouter {
     /// Sends a client's write from the leader of its shard to the `primary` of the region whose old store has the session.
     ///
     /// # Errors
     /// This node no longer leads, or that region cannot carry it out.
     pub async fn forward_migrating(&self, primary: RegionId, command: Command) -> Result<Outcome, Unavailable> {
         let shard = self.host.region().slots.shard(command.key.slot());
-        match only(self.migration.forward_writes(shard, primary, vec![MovingRequest::Write(Box::new(command))]).await)?
-        {
+        match only(self.forward_writes(shard, primary, vec![MovingRequest::Write(Box::new(command))]).await)? {
             MovingAnswer::Written(outcome) => Ok(outcome),
             MovingAnswer::Read(_) => Err(Unavailable::Loading),
         }
@@ -231,15 +225,12 @@ impl MigrationRouter {
         &self,
         shard: ShardId,
         lead: KnownLeader,
-        requests: &Vec<MovingRequest>,
+        requests: &[MovingRequest],
     ) -> Result<Vec<WireResult<MovingAnswer>>, WriteError> {
         if lead.node == self.host.options.node {
-            return self.serve_here(shard, requests.clone()).await;
+            return self.serve_here(shard, requests.to_vec()).await;
         }
-        let version = self.host.written().now();
-        let requests = encode_in(version, requests).map_err(|_| WriteError::NotYet)?;
-        let parts: [&[u8]; 2] = [&rpc_messages::shard_head(shard), &requests];
-        self.route.forward((shard, lead), (rpc_messages::MOVING, version, &parts), ANSWER_TIMEOUT).await
+        self.route.forward(local::MOVING, (shard, lead), &(shard, requests.to_vec()), ANSWER_TIMEOUT).await
     }
 
     async fn serve_here(
@@ -298,23 +289,18 @@ impl MigrationRouter {
         served
     }
 
-    /// Answers [`rpc_messages::MOVING`].
-    pub(crate) fn handle_moving(self: &Arc<Self>, version: u8, mut body: Bytes, reply: Reply) {
-        let Some(shard) = rpc_messages::take_u32(&mut body) else { return reply.refuse("truncated message") };
-        rpc_messages::take(version, &body, reply, |requests, reply| {
-            let router = self.clone();
-            drop(spawn(reply.served("old store").run(async move {
-                let answers = router.serve_here(ShardId(shard), requests).await;
-                reply.send(&[&rpc_messages::encode_answer_in(version, &answers)]);
-            })));
+    pub(crate) fn serve(self: &Arc<Self>, handlers: &mut Handlers) {
+        handlers.on(local::MOVER, self, Self::handle_mover);
+        handlers.on(local::MOVING, self, |router, (shard, requests), reply| {
+            let (router, served) = (router.clone(), reply.raw.served("old store"));
+            drop(spawn(served.run(async move { reply.send(&router.serve_here(shard, requests).await) })));
         });
     }
 
-    /// Answers [`rpc_messages::MOVER`].
-    pub(crate) fn handle_mover(&self, question: Bytes, reply: Reply) {
+    pub(crate) fn handle_mover(self: &Arc<Self>, question: Bytes, reply: Responder<Raw>) {
         match self.mover() {
-            Some(mover) => drop(spawn(async move { reply.send(&[&mover.answer(question).await]) })),
-            None => reply.refuse("the node is starting"),
+            Some(mover) => reply.spawn(async move { Ok(mover.answer(question).await.into()) }),
+            None => reply.refuse(STARTING),
         }
     }
 }

@@ -6,21 +6,20 @@
 mod forwarding;
 pub mod primary;
 mod relayed_outcomes;
-pub(crate) mod rollback_fence;
 
-use super::{Results, route::ShardRouter};
-use crate::region::{
-    RegionNode,
-    backend::{Read, Unavailable},
+use super::route::ShardRouter;
+use crate::{
+    backend::{
+        Read, Results, Unavailable,
+        moving::{FENCED_MIGRATION_SINCE, Mover, MovingAnswer, MovingRequest, migration, migration_of},
+    },
     host::Host,
-    moving::{FENCED_MIGRATION_SINCE, Mover, MovingAnswer, MovingRequest},
-    remote::ForwardScope,
-    rpc_messages,
+    routing::{ForwardScope, rollback_fence},
+    rpc::local,
 };
 use bytes::Bytes;
 use forwarding::{WAIT_MAX, given_up};
 use futures::future::join;
-use sojourn_consensus::peers::Lane;
 use sojourn_core::{
     Answer, Command, Key, NamespaceId, NodeId, Op, Outcome, RegionId,
     migration::{Migration, NotedCommand, Phase, has_notes},
@@ -41,7 +40,7 @@ const ADOPTION_TIMEOUT: Duration = Duration::from_secs(2);
 const ADOPTION_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The state of the detour for migrating namespaces.
-pub(crate) struct MigrationRouter {
+pub struct MigrationRouter {
     host: Arc<Host>,
     route: Arc<ShardRouter>,
     /// Serves sessions that move between this cluster and another store.
@@ -50,18 +49,18 @@ pub(crate) struct MigrationRouter {
     direct_writes: RwLock<()>,
 }
 
-impl RegionNode {
+impl MigrationRouter {
     /// Names the mover that serves migrating sessions at this node. Called once, before clients are let in.
     pub fn set_mover(&self, mover: Weak<dyn Mover>) {
-        let _first = self.migration.mover.set(mover);
+        let _first = self.mover.set(mover);
     }
 
     /// Asks the mover of a node of this region; `None` if it does not answer.
     pub async fn ask_mover(&self, node: NodeId, question: &[u8], patience: Duration) -> Option<Bytes> {
         if node == self.host.options.node {
-            return Some(self.migration.mover()?.answer(Bytes::copy_from_slice(question)).await.into());
+            return Some(self.mover()?.answer(Bytes::copy_from_slice(question)).await.into());
         }
-        self.host.rpc.call(node, Lane::Fast, rpc_messages::MOVER, &[question], patience).await.ok()
+        self.host.peers.call(local::MOVER, node, &Bytes::copy_from_slice(question), patience).await.ok()
     }
 
     /// Asks the mover of some node of another region.
@@ -74,17 +73,31 @@ impl RegionNode {
         question: Vec<u8>,
         patience: Duration,
     ) -> Result<Bytes, Unavailable> {
-        self.host.remote()?.ask_mover(region, question, patience).await
+        self.host.region_client()?.ask_mover(region, question.into(), patience).await
     }
 
     /// Waits for the writes in flight that this node has let bypass the mover, as it does in phase 5.
     pub async fn drain_direct_writes(&self) {
-        drop(self.migration.direct_writes.write().await);
+        drop(self.direct_writes.write().await);
     }
-}
 
-impl MigrationRouter {
-    pub fn new(host: Arc<Host>, route: Arc<ShardRouter>) -> Self {
+    /// Enters the pipeline after the encode stage.
+    pub(crate) async fn route_writes(&self, scope: ForwardScope, commands: Vec<Command>) -> Results<Outcome> {
+        if self.takes_writes(&commands) {
+            return Box::pin(self.write(scope, commands)).await;
+        }
+        self.route.write(scope, commands).await
+    }
+
+    /// The same for reads.
+    pub(crate) async fn route_reads(&self, reads: Vec<Read>) -> Results<Answer> {
+        if self.takes_reads(&reads) {
+            return Box::pin(self.read(reads)).await;
+        }
+        self.route.read(reads).await
+    }
+
+    pub(crate) fn new(host: Arc<Host>, route: Arc<ShardRouter>) -> Self {
         Self { host, route, mover: OnceLock::new(), direct_writes: RwLock::default() }
     }
 
@@ -274,21 +287,6 @@ impl MigrationRouter {
         };
         self.serve_moving(ForwardScope::World, requests).await.into_iter().map(|answer| answer.and_then(read)).collect()
     }
-}
-
-/// The migration of a session's namespace.
-pub(crate) fn migration_of<'a>(region: &'a RegionState, key: &Key) -> Option<&'a Migration> {
-    region.namespaces.get(&key.namespace())?.policy.moving.migration.as_ref()
-}
-
-/// Whether the sessions of a namespace have to keep their home regions: see [`Migration::has_several_stores`].
-pub(crate) fn pins_homes(namespace: &Namespace) -> bool {
-    namespace.policy.moving.migration.as_ref().is_some_and(Migration::has_several_stores)
-}
-
-/// The migration of a session's namespace, if the old store still has a say in what is answered.
-pub(crate) fn migration<'a>(region: &'a RegionState, key: Option<&Key>) -> Option<&'a Migration> {
-    migration_of(region, key?).filter(|migration| migration.phase != Phase::Alone)
 }
 
 /// Whether a command is a client's, and has not been through a migration yet. Moves between regions and the reconciliation after a

@@ -1,10 +1,13 @@
 //! The right to carry out a store migration for a session: it belongs to the leader of the session's shard, in the region that is
 //! the primary of the old store's region. So the migration is fenced by the same terms, epochs and leases as any write.
 
-use super::rollback_fence::agreed_migration;
+use super::MigrationRouter;
 use crate::{
-    pipeline::route::{RETRY_AFTER_MS, leader_cache::KnownLeader, request_age::RequestAge},
-    region::{RegionNode, backend::Unavailable, moving::FENCED_MIGRATION_SINCE, remote::ForwardScope, shards::Shard},
+    backend::{RETRY_AFTER_MS, Unavailable, moving::FENCED_MIGRATION_SINCE},
+    pipeline::route::leader_cache::KnownLeader,
+    routing::{ForwardScope, rollback_fence::agreed_migration},
+    rpc::request_age::RequestAge,
+    shards::Shard,
 };
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{
@@ -36,18 +39,18 @@ pub struct Tenure {
 
 /// A shard of which this node had the right when it was asked. Nothing is written through it once that has ended.
 pub struct MigrationPrimary {
-    node: RegionNode,
+    router: Arc<MigrationRouter>,
     held: Arc<Shard>,
     /// When that is.
     pub tenure: Tenure,
 }
 
-impl RegionNode {
+impl MigrationRouter {
     /// The shard, if this node leads it and it has logged that it is the primary of `home`.
-    pub fn migration_primary(&self, shard: ShardId, home: RegionId) -> Option<MigrationPrimary> {
+    pub fn migration_primary(self: &Arc<Self>, shard: ShardId, home: RegionId) -> Option<MigrationPrimary> {
         let held = self.host.shards.get(shard)?;
         let tenure = tenure(&held, shard, home)?;
-        Some(MigrationPrimary { node: self.clone(), held, tenure })
+        Some(MigrationPrimary { router: self.clone(), held, tenure })
     }
 
     /// The primary of `home` for a key; `None` during a handover.
@@ -137,16 +140,16 @@ impl MigrationPrimary {
     /// # Errors
     /// [`Unavailable::POSTPONED`].
     pub fn check(&self, key: &Key) -> Result<(), Unavailable> {
-        let (node, sessions, Tenure { shard, home, .. }) = (&self.node, self.held.group.machine(), self.tenure);
-        let is_primary = node.host.router().is_ok_and(|router| {
+        let (migration, sessions, Tenure { shard, home, .. }) = (&self.router, self.held.group.machine(), self.tenure);
+        let is_primary = migration.host.router().is_ok_and(|router| {
             router.is_none_or(|router| {
-                router.acting(home, key) == Some(router.here) && sessions.vouches(&node.host.leases)
+                router.acting(home, key) == Some(router.here) && sessions.vouches(&migration.host.leases)
             })
         });
         // The metadata that appoints a successor includes all earlier phase changes, but the region adopts those by itself.
         let adopted =
-            node.host.region().namespaces.get(&key.namespace()).map(|namespace| namespace.policy.moving.epoch);
-        let knows_phase = node.agreed_migration_epoch(key.namespace()) <= adopted;
+            migration.host.region().namespaces.get(&key.namespace()).map(|namespace| namespace.policy.moving.epoch);
+        let knows_phase = migration.agreed_migration_epoch(key.namespace()) <= adopted;
         let holds = tenure(&self.held, shard, home) == Some(self.tenure) && sessions.serves(key.slot());
         if holds && is_primary && knows_phase { Ok(()) } else { Err(Unavailable::POSTPONED) }
     }
@@ -158,11 +161,11 @@ impl MigrationPrimary {
     /// [`Unavailable::POSTPONED`].
     pub async fn confirm(&self, key: &Key) -> Result<(), Unavailable> {
         for _ in 0..CONFIRMATIONS_MAX {
-            let asked_ms = self.node.host.leases.now_ms();
+            let asked_ms = self.router.host.leases.now_ms();
             if !self.held.reads.confirm().await {
                 break;
             }
-            if self.node.host.leases.now_ms() <= asked_ms + CONFIRMED_MS_MAX {
+            if self.router.host.leases.now_ms() <= asked_ms + CONFIRMED_MS_MAX {
                 return self.check(key);
             }
         }
@@ -188,7 +191,7 @@ impl MigrationPrimary {
     /// Until phase 4 the old store has all that those say, so the next copy or logout has to be a later incarnation.
     pub fn is_contested(&self, key: &Key) -> bool {
         let record = self.held.group.machine().record(key);
-        let (home, world) = (record.as_ref().map_or(self.tenure.home, |record| record.home), self.node.host.world());
+        let (home, world) = (record.as_ref().map_or(self.tenure.home, |record| record.home), self.router.host.world());
         world.as_ref().and_then(|world| world.regions.get(&home)).is_some_and(|home| {
             let is_current = record.is_some_and(|it| it.life == Life::Live && it.version.epoch >= home.epoch);
             !home.is_reconciled() && !is_current
@@ -215,19 +218,20 @@ impl MigrationPrimary {
     /// # Errors
     /// [`Unavailable::NoLeader`] if the right has ended meanwhile; the commands may have been applied.
     pub async fn write(&self, mut commands: Vec<Command>) -> Result<Vec<Outcome>, Unavailable> {
-        let (node, Tenure { shard, home, .. }) = (&self.node, self.tenure);
+        let (migration, Tenure { shard, home, .. }) = (&self.router, self.tenure);
         let Some(key) = commands.first().map(|command| command.key.clone()) else { return Ok(Vec::new()) };
         self.check(&key)?;
         // In earlier formats, another region would take a forwarded command for a client's and pass it on to the old store.
-        let is_marked = node.written().now() >= FENCED_MIGRATION_SINCE;
+        let is_marked = migration.host.written().now() >= FENCED_MIGRATION_SINCE;
         let scope = if is_marked { ForwardScope::World } else { ForwardScope::Region };
         commands.iter_mut().for_each(|command| command.rules.migration_home = is_marked.then_some(home));
-        let _ticket = node.route.request_ids.name(shard, &mut commands);
+        let _ticket = migration.route.request_ids.name(shard, &mut commands);
         let holds = || tenure(&self.held, shard, home) == Some(self.tenure);
         let check = |lead: KnownLeader| {
-            if lead.node == node.host.options.node && holds() { Ok(()) } else { Err(WriteError::NotActing(home)) }
+            if lead.node == migration.host.options.node && holds() { Ok(()) } else { Err(WriteError::NotActing(home)) }
         };
-        let written = node.route.write_if((shard, scope), &commands, &RequestAge::new(&node.host.env), check).await;
+        let written =
+            migration.route.write_if((shard, scope), &commands, &RequestAge::new(&migration.host.env), check).await;
         let has_moved = |outcome: &Outcome| matches!(outcome, Outcome::Refused(Refusal::SlotMoved { .. }));
         let lost = Unavailable::NoLeader { shard: shard.0, retry_after_ms: RETRY_AFTER_MS };
         match written {

@@ -3,12 +3,13 @@
 //! That store knows no request ids. So the outcome is logged in the session's shard before the client gets it, and an earlier
 //! attempt that arrives late does not replace the client's next write.
 
-use crate::region::{RegionNode, moving::FENCED_MIGRATION_SINCE, shards::Shard};
+use super::MigrationRouter;
+use crate::{backend::moving::FENCED_MIGRATION_SINCE, shards::Shard};
 use sojourn_consensus::shard::WriteBatch;
 use sojourn_core::{Command, Key, Op, Outcome, Request, migration::NotedCommand};
 use std::sync::Arc;
 
-impl RegionNode {
+impl MigrationRouter {
     /// The outcome of an earlier attempt of this command, if the shard that this node leads remembers one.
     pub fn earlier_outcome(&self, command: &Command) -> Option<Outcome> {
         let outcome = self.shard_of(&command.key)?.group.machine().audit(|state| state.remembered(command.request))?;
@@ -17,7 +18,7 @@ impl RegionNode {
 
     /// Logs the outcome of a request for a key. A failure is ignored, because the write has happened.
     pub async fn remember_outcome(&self, key: &Key, request: Request, outcome: &Outcome) {
-        let is_possible = request.origin != 0 && self.written().now() >= FENCED_MIGRATION_SINCE;
+        let is_possible = request.origin != 0 && self.host.written().now() >= FENCED_MIGRATION_SINCE;
         let Some(held) = self.shard_of(key).filter(|_| is_possible) else { return };
         let op = Op::Remember { outcome: Box::new(outcome.clone()) };
         let batch = WriteBatch::new(&[Command { request, ..Command::internal(key.clone(), op) }]);

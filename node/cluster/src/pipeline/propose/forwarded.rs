@@ -1,18 +1,15 @@
 //! Answers the requests that other nodes forward to a shard's leader.
 
 use super::ShardLeader;
-use crate::region::{
-    remote::ForwardScope,
-    rpc_messages::{encode_answer, encode_answer_in, take, take_u32, take_vote},
+use crate::{
+    routing::ForwardScope,
+    rpc::{Handlers, Responder, encoding::FromLeader, local},
 };
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt, join_all};
 use parking_lot::Mutex;
-use sojourn_consensus::{
-    peers::Reply,
-    shard::{WriteBatch, WriteError},
-};
-use sojourn_core::{NodeId, Outcome, Query, ShardId};
+use sojourn_consensus::shard::{WriteBatch, WriteError};
+use sojourn_core::{Answer, Outcome, Query, ShardId};
 use sojourn_storage::env::spawn;
 use std::sync::{Arc, Weak};
 
@@ -47,38 +44,48 @@ impl Batcher {
 }
 
 impl ShardLeader {
-    pub fn handle_write(self: &Arc<Self>, scope: ForwardScope, version: u8, mut body: Bytes, reply: Reply) {
-        if reply.is_late() {
-            // Nothing was written, and the sender tries again at once if the write is not too old for it.
-            return reply.send(&[&encode_answer::<Vec<Outcome>>(&Err(WriteError::Overloaded))]);
+    pub fn serve(self: &Arc<Self>, handlers: &mut Handlers) {
+        for (call, scope) in [(local::WRITE, ForwardScope::World), (local::WRITE_AT_HOME, ForwardScope::Region)] {
+            handlers.on(call, self, move |leader, writes, reply| leader.handle_write(scope, writes, reply));
         }
-        let (Some(shard), Some(count)) = (take_u32(&mut body), take_u32(&mut body)) else {
-            return reply.refuse("truncated message");
-        };
-        let batch = match WriteBatch::received(version, count, body) {
-            Ok(batch) => batch,
-            Err(error) => return reply.refuse(&error.to_string()),
-        };
-        let Some(held) = self.host.shards.get(ShardId(shard)) else {
-            return reply.send(&[&encode_answer::<Vec<Outcome>>(&Err(WriteError::NotLeader))]);
-        };
-        // Queued at once, so that the writes that one node forwards keep their order.
-        let outcomes = self.write(&held, scope, batch);
-        let served = reply.served("write");
-        self.forwarded.push(served.run(async move { reply.send(&[&encode_answer_in(version, &outcomes.await)]) }));
+        handlers.on(local::WRITE_FOR, self, |leader, (region, writes), reply| {
+            leader.handle_write(ForwardScope::For(region), writes, reply)
+        });
+        handlers.on(local::READ, self, Self::handle_read);
+        handlers.on(local::SETTLED, &self.request_ids, |ids, origins, reply| reply.send(&ids.settled(&origins)));
+        handlers.on(local::TURN, &self.turns, |turns, (number, slot), reply| {
+            turns.lend((reply.from, number), slot, move || reply.send(&()))
+        });
+        handlers.on(local::TURN_ENDS, &self.turns, |turns, number, reply| turns.end(reply.from, number));
+        handlers.on_lost(&self.turns, |turns, peer| turns.lost(peer));
     }
 
-    pub fn handle_read(self: &Arc<Self>, from: NodeId, version: u8, mut body: Bytes, reply: Reply) {
-        let Some((shard, vote)) = take_u32(&mut body).zip(take_vote(&mut body)) else {
-            return reply.refuse("truncated message");
-        };
-        take(version, &body, reply, |queries: Vec<Query>, reply| {
-            let leader = self.clone();
-            self.forwarded.push(reply.served("read").run(async move {
-                let answers = leader.read(ShardId(shard), &queries, Some((from, vote))).await;
-                reply.send(&[&encode_answer_in(version, &answers)]);
-            }));
-        });
+    fn handle_write(
+        self: &Arc<Self>,
+        scope: ForwardScope,
+        (shard, batch): (ShardId, WriteBatch),
+        reply: Responder<FromLeader<Vec<Outcome>>>,
+    ) {
+        if reply.raw.is_late() {
+            // Nothing was written, and the sender tries again at once if the write is not too old for it.
+            return reply.send(&Err(WriteError::Overloaded));
+        }
+        let Some(held) = self.host.shards.get(shard) else { return reply.send(&Err(WriteError::NotLeader)) };
+        // Queued at once, so that the writes that one node forwards keep their order.
+        let outcomes = self.write(&held, scope, batch);
+        self.forwarded.push(reply.raw.served("write").run(async move { reply.send(&outcomes.await) }));
+    }
+
+    fn handle_read(
+        self: &Arc<Self>,
+        (shard, vote, queries): (ShardId, Bytes, Vec<Query>),
+        reply: Responder<FromLeader<Vec<Answer>>>,
+    ) {
+        let leader = self.clone();
+        self.forwarded.push(reply.raw.served("read").run(async move {
+            let answers = leader.read(shard, &queries, Some((reply.from, vote))).await;
+            reply.send(&answers);
+        }));
     }
 }
 

@@ -1,5 +1,5 @@
 //! The propose stage runs at the leader of a shard. It queues writes for the log, and answers reads. If there are other regions, it
-//! leaves the sessions that they order to [`remote`](crate::region::remote).
+//! leaves the sessions that they order to [`routing`](crate::routing).
 
 pub(crate) mod forwarded;
 mod reads;
@@ -7,10 +7,11 @@ mod reused_ids;
 mod settled_requests;
 pub mod turns;
 
-use super::route::{request_age::RequestAge, request_ids::RequestIds};
-use crate::region::{
+use super::route::request_ids::RequestIds;
+use crate::{
     host::Host,
-    remote::{ForwardScope, SessionRouter},
+    routing::{ForwardScope, SessionRouter},
+    rpc::request_age::RequestAge,
     shards::Shard,
 };
 use forwarded::Batcher;
@@ -156,7 +157,7 @@ impl ShardLeader {
     /// Counts a use of a session by a client of this region.
     fn note_use(&self, held: &Shard, key: &Key) {
         if let Some(router) = self.host.router.get() {
-            router.note_use(&self.host, held, router.here, key);
+            router.note_use(|| self.host.now_ms(), held, router.here, key);
         }
     }
 }

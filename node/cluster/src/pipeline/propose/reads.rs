@@ -1,8 +1,8 @@
 //! Reads at the leader of their shard. They are not logged: a quorum confirms the leadership instead.
 
 use super::ShardLeader;
-use crate::region::{
-    remote::{
+use crate::{
+    routing::{
         key_leases::LeaseReply,
         lookups::read_concurrently,
         reads::{AnswerSource, HERE, aged},

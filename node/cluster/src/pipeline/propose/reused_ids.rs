@@ -1,7 +1,7 @@
-//! Moves the tombstones of ids that a batch from another region uses again. See `region/remote/reused_ids.rs` for the sender's side.
+//! Moves the tombstones of ids that a batch from another region uses again. See `routing/reused_ids.rs` for the sender's side.
 
 use super::ShardLeader;
-use crate::region::{remote::ForwardScope, shards::Shard};
+use crate::{routing::ForwardScope, shards::Shard};
 use futures::future::try_join_all;
 use sojourn_consensus::shard::{WriteBatch, WriteError};
 use sojourn_core::{Command, Key, Life, Op, Outcome, Refusal, RegionId};

@@ -7,17 +7,13 @@
 //! [`ANSWER_MS_MAX`](sojourn_core::state::ANSWER_MS_MAX).
 
 use super::ShardLeader;
-use crate::region::{rpc_messages, shards::Shard};
+use crate::{rpc::local, shards::Shard};
 use futures::{
     future::join_all,
     stream::{FuturesUnordered, StreamExt},
 };
-use sojourn_consensus::{
-    peers::Lane,
-    shard::{WriteBatch, WriteError},
-};
+use sojourn_consensus::shard::{WriteBatch, WriteError};
 use sojourn_core::{Command, Key, NodeId, Op, Request, Slot, Version};
-use sojourn_proto::wire::{decode_all, encode};
 use std::{collections::BTreeSet, time::Duration};
 use tokio::time::{Instant, timeout_at};
 
@@ -34,12 +30,9 @@ impl ShardLeader {
         let members = self.host.region();
         let others: Vec<NodeId> =
             members.members.keys().copied().filter(|node| *node != self.host.options.node).collect();
-        let body = encode(&origins.to_vec());
-        let asked = others
-            .into_iter()
-            .map(|node| self.host.rpc.call(node, Lane::Fast, rpc_messages::SETTLED, &[&body], ANSWER_TIMEOUT));
-        let told = join_all(asked).await.into_iter().flatten();
-        let told = told.filter_map(|bytes| decode_all::<Vec<(u64, u64)>>(&bytes).ok()).flatten();
+        let request = origins.to_vec();
+        let asked = others.into_iter().map(|node| self.host.peers.call(local::SETTLED, node, &request, ANSWER_TIMEOUT));
+        let told = join_all(asked).await.into_iter().flatten().flatten();
         self.request_ids.settled(origins).into_iter().chain(told).collect()
     }
 

@@ -9,52 +9,22 @@
 //! A turn is a courtesy. It is in memory only, and nothing is refused for lack of one: what keeps changes from being lost is the
 //! condition alone. So it does no harm if turns go with a node, or if a node gives them that does not lead.
 
-use crate::region::rpc_messages;
-use parking_lot::Mutex;
-use sojourn_consensus::{
-    peers::{Lane, Rpc},
-    trace::{Reason, waiting},
+use crate::{
+    backend::turn::{TURN_TIME_MAX, Turn},
+    rpc::{Peers, local},
 };
+use parking_lot::Mutex;
+use sojourn_consensus::trace::{Reason, waiting};
 use sojourn_core::{NodeId, Slot};
-use sojourn_proto::wire::encode;
 use sojourn_storage::env::spawn;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
-use tokio::{sync::oneshot, time::Instant};
+use tokio::sync::oneshot;
 
 /// Slots whose numbers differ by a multiple of this share a queue.
 const QUEUES: usize = 1_024;
 
-/// How long a turn lasts at most: as long as a script may compute. Others wait this long for a node that hangs.
-const TURN_TIME_MAX: Duration = Duration::from_secs(1);
-
 /// How long a node waits for its turn at another one before it goes on without.
 const WAIT_TIME_MAX: Duration = Duration::from_secs(5);
-
-/// The turn of one client of a node. It ends when this is dropped.
-pub struct Turn {
-    ends_at: Instant,
-    _held: Box<dyn Send + Sync>,
-}
-
-impl Turn {
-    fn new(held: impl Send + Sync + 'static) -> Self {
-        Self { ends_at: Instant::now() + TURN_TIME_MAX, _held: Box::new(held) }
-    }
-
-    /// Waits for a turn at another node, under a `number` that tells it from this node's other ones.
-    pub(crate) async fn borrowed(rpc: &Rpc, from: NodeId, number: u64, slot: Slot) -> Option<Self> {
-        // Before the call, so that the place in the queue ends, too, if nobody waits for it any more.
-        let borrowed = Borrowed { rpc: rpc.clone(), from, number };
-        let answer = rpc.call(from, Lane::Fast, rpc_messages::TURN, &[&encode(&(number, slot))], WAIT_TIME_MAX).await;
-        // A node of an earlier version knows no turns.
-        answer.is_ok().then(|| Self::new(borrowed))
-    }
-
-    /// Whether it has lasted so long that it is somebody else's turn.
-    pub fn is_over(&self) -> bool {
-        Instant::now() >= self.ends_at
-    }
-}
 
 /// The queues of one node, for the shards that it leads.
 pub(crate) struct Turns {
@@ -109,16 +79,25 @@ impl Turns {
     }
 }
 
+/// Waits for a turn at another node, under a `number` that tells it from this node's other ones.
+pub(crate) async fn borrow_turn(peers: &Peers, from: NodeId, number: u64, slot: Slot) -> Option<Turn> {
+    // Before the call, so that the place in the queue ends, too, if nobody waits for it any more.
+    let borrowed = Borrowed { peers: peers.clone(), from, number };
+    let answer = peers.call(local::TURN, from, &(number, slot), WAIT_TIME_MAX).await;
+    // A node of an earlier version knows no turns.
+    answer.is_ok().then(|| Turn::new(borrowed))
+}
+
 /// A turn at another node, or a place in its queue.
 struct Borrowed {
-    rpc: Rpc,
+    peers: Peers,
     from: NodeId,
     number: u64,
 }
 
 impl Drop for Borrowed {
     fn drop(&mut self) {
-        self.rpc.notify(self.from, Lane::Fast, rpc_messages::TURN_ENDS, &[&encode(&self.number)]);
+        self.peers.notify(local::TURN_ENDS, self.from, &self.number);
     }
 }
 
@@ -126,7 +105,7 @@ impl Drop for Borrowed {
 mod tests {
     use super::*;
     use futures::FutureExt;
-    use tokio::sync::mpsc;
+    use tokio::{sync::mpsc, time::Instant};
 
     #[tokio::test(start_paused = true)]
     async fn turns_come_in_the_order_of_the_queue_and_nobody_holds_it_up() {

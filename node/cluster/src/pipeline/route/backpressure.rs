@@ -5,7 +5,7 @@
 //! as long as it answers what this node sent earlier. Beyond a limit, writes wait here, in order, before they are
 //! sent.
 
-use crate::region::backend::REQUEST_TIMEOUT;
+use crate::backend::REQUEST_TIMEOUT;
 use parking_lot::Mutex;
 use sojourn_core::ShardId;
 use std::{

@@ -3,13 +3,11 @@
 //! A shard's leader answers a batch with one error. So a batch that fails or stalls is sent again in parts that share no key, under
 //! the same request ids and the same deadline. A batch that is answered in time is sent once.
 
-use super::{RETRY_AFTER_MS, ShardRouter, TRY_TIMEOUT, one_each, request_age::RequestAge};
+use super::{ShardRouter, one_each};
 use crate::{
-    pipeline::Results,
-    region::{
-        backend::{REQUEST_TIMEOUT, Unavailable},
-        remote::ForwardScope,
-    },
+    backend::{REQUEST_TIMEOUT, RETRY_AFTER_MS, Results, TRY_TIMEOUT, Unavailable},
+    routing::ForwardScope,
+    rpc::request_age::RequestAge,
 };
 use futures::future::{Either, join, join_all, ready};
 use sojourn_core::{
@@ -28,7 +26,7 @@ impl ShardRouter {
         requests > 1 && self.host.router.get().is_some() && !self.host.env.planted_bugs.has(Bug::BatchesFailTogether)
     }
 
-    pub(super) async fn read_isolated(&self, shard: ShardId, queries: &Vec<Query>) -> Results<Answer> {
+    pub(super) async fn read_isolated(&self, shard: ShardId, queries: &[Query]) -> Results<Answer> {
         let split = || split_by_key(queries.iter().map(|query| Vec::from_iter(query.key())));
         let send = |part: Vec<Query>| async move { self.read_served(shard, &part).await };
         self.isolate((shard, queries), self.read_served(shard, queries), split, send).await

@@ -1,19 +1,17 @@
 //! Finds the leader of a shard, and sends it calls if it is another node.
 
 use super::{ShardRouter, leader_cache::KnownLeader};
-use crate::region::{node::WeakNode, rpc_messages};
-use bytes::Bytes;
+use crate::{
+    controller::{Controller, Next, Schedule, StepResult},
+    rpc::{Call, encoding::Encoding, local},
+};
 use futures::{
     future::join_all,
     stream::{FuturesUnordered, StreamExt},
 };
-use sojourn_consensus::{
-    peers::{CallError, Lane},
-    shard::WriteError,
-};
+use sojourn_consensus::shard::WriteError;
 use sojourn_core::{NodeId, ShardId, placement::GroupName};
-use sojourn_proto::wire::{Wire, decode_all, encode};
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 /// How long a node may take to say who leads a shard.
 const ASK_TIMEOUT: Duration = Duration::from_millis(500);
@@ -21,18 +19,27 @@ const ASK_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often a node asks for the leaders that it does not know.
 const REFRESH_EVERY: Duration = Duration::from_secs(1);
 
-/// Keeps the leaders known until the node is gone. Requests do that too, but an idle node is still asked for them: by other
-/// regions, by migrations and for the topology.
-pub(crate) async fn run_leaders(node: WeakNode) {
-    loop {
-        tokio::time::sleep(REFRESH_EVERY).await;
-        let Some(node) = node.upgrade().filter(|node| !node.is_stopping()) else { return };
-        let region = node.host.region();
+/// Keeps the leaders known. Requests do that too, but an idle node is still asked for them: by other regions, by migrations and
+/// for the topology.
+pub(crate) struct LeaderRefresh {
+    pub route: Arc<ShardRouter>,
+}
+
+impl Controller for LeaderRefresh {
+    const NAME: &'static str = "leader_refresh";
+
+    fn schedule(&self) -> Schedule {
+        Schedule::every(REFRESH_EVERY).delayed()
+    }
+
+    async fn step(&mut self) -> StepResult {
+        let region = self.route.host.region();
         let unknown = region.placement.keys().filter_map(|group| match *group {
-            GroupName::Shard(shard) if node.route.leader(shard).is_none() => Some(shard),
+            GroupName::Shard(shard) if self.route.leader(shard).is_none() => Some(shard),
             _known => None,
         });
-        join_all(unknown.map(|shard| node.route.ask_for_leader(shard))).await;
+        join_all(unknown.map(|shard| self.route.ask_for_leader(shard))).await;
+        Ok(Next::Scheduled)
     }
 }
 
@@ -62,16 +69,13 @@ impl ShardRouter {
 
     async fn ask_for_leader(&self, shard: ShardId) -> Option<KnownLeader> {
         let region = self.host.region();
-        let question = encode(&shard);
         let holders = region.placement.get(&GroupName::Shard(shard))?.iter();
         let asked = holders.filter(|node| **node != self.host.options.node);
-        let mut answers: FuturesUnordered<_> = asked
-            .map(|holder| self.host.rpc.call(*holder, Lane::Fast, rpc_messages::LEADER, &[&question], ASK_TIMEOUT))
-            .collect();
+        let mut answers: FuturesUnordered<_> =
+            asked.map(|holder| self.host.peers.call(local::LEADER, *holder, &shard, ASK_TIMEOUT)).collect();
         // The first answer is enough that names a leader which has not denied being one.
         while let Some(answer) = answers.next().await {
-            let named = answer.ok().and_then(|bytes| decode_all::<Option<(u64, NodeId)>>(&bytes).ok()).flatten();
-            if let Some((term, node)) = named {
+            if let Ok(Some((term, node))) = answer {
                 self.leaders.hear(shard, KnownLeader { term, node });
                 if let Some(lead) = self.lead(shard) {
                     return Some(lead);
@@ -86,28 +90,16 @@ impl ShardRouter {
         Some(own)
     }
 
-    /// Sends a call that is written in `version` to the leader of a shard, which is another node.
-    pub async fn forward<T: Wire>(
+    /// Calls the leader of a shard, which is another node. If that node does not lead, it is no longer taken for the leader.
+    pub async fn forward<T, Q: Encoding, A: Encoding<Value = Result<T, WriteError>>>(
         &self,
+        call: Call<Q, A>,
         (shard, lead): (ShardId, KnownLeader),
-        (call, version, parts): (u8, u8, &[&[u8]]),
+        request: &Q::Value,
         timeout: Duration,
     ) -> Result<T, WriteError> {
-        let rpc = self.host.rpc.writing(version);
-        self.forwarded(shard, lead, version, rpc.call(lead.node, Lane::Fast, call, parts, timeout).await)
-    }
-
-    /// Decodes another node's answer to a call that was forwarded in `version`. If that node does not lead the shard, it is no longer taken
-    /// for the leader.
-    pub fn forwarded<T: Wire>(
-        &self,
-        shard: ShardId,
-        lead: KnownLeader,
-        version: u8,
-        answer: Result<Bytes, CallError>,
-    ) -> Result<T, WriteError> {
-        let answer = answer.ok().and_then(|bytes| rpc_messages::decode_answer_in(version, &bytes).ok());
-        self.tried(shard, lead, answer.unwrap_or(Err(WriteError::NotLeader)))
+        let answer = self.host.peers.call(call, lead.node, request, timeout).await;
+        self.tried(shard, lead, answer.unwrap_or_else(|error| Err(error.into())))
     }
 
     pub(super) fn tried<T>(

@@ -6,29 +6,23 @@
 pub(crate) mod backpressure;
 mod isolation;
 pub(crate) mod leader_cache;
-mod leaders;
-pub(crate) mod request_age;
+pub(crate) mod leaders;
 pub(crate) mod request_ids;
 mod retry;
 mod slot_redirect;
 mod topology;
 
-pub(crate) use leaders::run_leaders;
-pub(crate) use retry::{RETRY_PAUSE, TRY_TIMEOUT, time_to_write};
-
-use super::{Results, propose::ShardLeader};
-use crate::region::{
-    backend::{Read, Topology, Unavailable, region_name},
+use super::{encode::Codec, propose::ShardLeader};
+use crate::{
+    backend::{Read, Results, Topology, Unavailable, region_name},
     host::Host,
-    node::WeakNode,
-    remote::ForwardScope,
-    rpc_messages,
+    routing::{ForwardScope, SessionRouter, ShardWriter},
+    rpc::{local, request_age::RequestAge},
 };
 use backpressure::{Backpressure, COMMANDS_UNDER_WAY_MAX};
-use futures::future::{Either, FutureExt, join_all, ready};
+use futures::future::{BoxFuture, Either, FutureExt, join_all, ready};
 use leader_cache::{KnownLeader, LeaderCache};
 use parking_lot::Mutex;
-use request_age::RequestAge;
 use request_ids::RequestIds;
 use slot_redirect::slot_of;
 use sojourn_consensus::{
@@ -36,11 +30,10 @@ use sojourn_consensus::{
     trace::{Reason, waiting},
 };
 use sojourn_core::{Answer, Command, Outcome, Query, Refusal, RegionId, ShardId};
-use sojourn_proto::wire::encode_in;
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
@@ -55,15 +48,12 @@ const WRITTEN_AT_ONCE_MIB_MAX: usize = 24;
 /// that it answers.
 const TRY_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 
-/// When callers should retry if no leader answered.
-pub(crate) const RETRY_AFTER_MS: u64 = 500;
-
 /// The state of the route stage.
 pub(crate) struct ShardRouter {
     host: Arc<Host>,
     propose: Arc<ShardLeader>,
     /// A rename between shards enters the pipeline again, as several requests.
-    node: WeakNode,
+    codec: Weak<Codec>,
     pub request_ids: Arc<RequestIds>,
     /// Limits the requests that this node has in flight in each shard.
     backpressure: Backpressure,
@@ -74,12 +64,12 @@ pub(crate) struct ShardRouter {
 }
 
 impl ShardRouter {
-    pub fn new(host: Arc<Host>, propose: Arc<ShardLeader>, request_ids: Arc<RequestIds>, node: WeakNode) -> Self {
+    pub fn new(host: Arc<Host>, propose: Arc<ShardLeader>, request_ids: Arc<RequestIds>, codec: Weak<Codec>) -> Self {
         let (backpressure, leaders, topology) = Default::default();
-        Self { host, propose, node, request_ids, backpressure, leaders, topology }
+        Self { host, propose, codec, request_ids, backpressure, leaders, topology }
     }
 
-    /// As [`Backend::write`](crate::region::backend::Backend::write). Writes of sessions that another region orders are forwarded
+    /// As [`Backend::write`](crate::backend::Backend::write). Writes of sessions that another region orders are forwarded
     /// there only with [`ForwardScope::World`], and refused otherwise.
     pub async fn write(&self, scope: ForwardScope, commands: Vec<Command>) -> Results<Outcome> {
         let Some(region) = self.host.agreed() else { return vec![Err(Unavailable::Loading); commands.len()] };
@@ -97,7 +87,7 @@ impl ShardRouter {
         written
     }
 
-    /// As [`Backend::read`](crate::region::backend::Backend::read).
+    /// As [`Backend::read`](crate::backend::Backend::read).
     pub async fn read(&self, reads: Vec<Read>) -> Results<Answer> {
         let Some(region) = self.host.agreed() else { return vec![Err(Unavailable::Loading); reads.len()] };
         let shard_of = |read: &Read| read.shard.or_else(|| slot_of(&read.query).map(|slot| region.slots.shard(slot)));
@@ -189,7 +179,7 @@ impl ShardRouter {
         self.retry_at_leader(shard, (Some(age), batch.bytes().len()), once).await
     }
 
-    pub async fn read_shard(&self, shard: ShardId, queries: &Vec<Query>) -> Result<Vec<Answer>, Unavailable> {
+    pub async fn read_shard(&self, shard: ShardId, queries: &[Query]) -> Result<Vec<Answer>, Unavailable> {
         // What another region has sent here waits there.
         let is_own = !queries.iter().any(|query| matches!(query, Query::GetAtHome { .. } | Query::GetLeased { .. }));
         let (router, began) = (self.host.router.get().filter(|_| is_own), Instant::now());
@@ -204,7 +194,7 @@ impl ShardRouter {
     }
 
     /// As [`Self::read_shard`]. Queries for slots that this shard does not serve are answered by the shards that do.
-    async fn read_served(&self, shard: ShardId, queries: &Vec<Query>) -> Result<Vec<Answer>, Unavailable> {
+    async fn read_served(&self, shard: ShardId, queries: &[Query]) -> Result<Vec<Answer>, Unavailable> {
         let mut answers = self.read_shard(shard, queries).await?;
         if answers.iter().any(|answer| matches!(answer, Answer::SlotMoved { .. })) {
             Box::pin(self.redirect_read(shard, queries, &mut answers)).await?;
@@ -225,35 +215,25 @@ impl ShardRouter {
             };
             return self.tried(shard, lead, written);
         }
-        let version = self.host.written().now();
-        let (service, caller) = match scope {
-            ForwardScope::World => (rpc_messages::WRITE, Vec::new()),
-            ForwardScope::For(region) if version >= rpc_messages::WRITE_FOR_SINCE => {
-                (rpc_messages::WRITE_FOR, region.0.to_le_bytes().to_vec())
+        let writes = (shard, batch.clone());
+        let call = match scope {
+            ForwardScope::World => local::WRITE,
+            ForwardScope::For(region) if self.host.peers.supports(local::WRITE_FOR) => {
+                return self.forward(local::WRITE_FOR, (shard, lead), &(region, writes), TRY_TIMEOUT_MAX).await;
             }
-            ForwardScope::Region | ForwardScope::For(_) => (rpc_messages::WRITE_AT_HOME, Vec::new()),
+            ForwardScope::Region | ForwardScope::For(_) => local::WRITE_AT_HOME,
         };
-        let commands = batch.bytes_in(version).map_err(|_| WriteError::NotYet)?;
-        let parts: [&[u8]; 4] = [&caller, &rpc_messages::shard_head(shard), &batch.count().to_le_bytes(), &commands];
-        self.forward((shard, lead), (service, version, &parts), TRY_TIMEOUT_MAX).await
+        self.forward(call, (shard, lead), &writes, TRY_TIMEOUT_MAX).await
     }
 
-    async fn read_once(
-        &self,
-        shard: ShardId,
-        lead: KnownLeader,
-        queries: &Vec<Query>,
-    ) -> Result<Vec<Answer>, WriteError> {
+    async fn read_once(&self, shard: ShardId, lead: KnownLeader, queries: &[Query]) -> Result<Vec<Answer>, WriteError> {
         if lead.node == self.host.options.node {
             let read = self.propose.read(shard, queries, None).await;
             return self.tried(shard, lead, read);
         }
         // The vote is looked up now, after the reads came in: an older one could not confirm them.
         let vote = self.host.shards.get(shard).and_then(|held| held.group.vote()).unwrap_or_default();
-        let version = self.host.written().now();
-        let queries = encode_in(version, queries).map_err(|_| WriteError::NotYet)?;
-        let parts: [&[u8]; 3] = [&rpc_messages::shard_head(shard), &rpc_messages::vote_head(&vote), &queries];
-        self.forward((shard, lead), (rpc_messages::READ, version, &parts), TRY_TIMEOUT_MAX).await
+        self.forward(local::READ, (shard, lead), &(shard, vote, queries.to_vec()), TRY_TIMEOUT_MAX).await
     }
 
     /// Tells a client where to ask for a session of another area.
@@ -263,6 +243,20 @@ impl ShardRouter {
             "the session is pinned to another area, and its namespace rejects out-of-area requests: send the request \
              to region {name}"
         ))
+    }
+}
+
+impl ShardWriter for ShardRouter {
+    fn write_within(
+        self: Arc<Self>,
+        scope: ForwardScope,
+        commands: Vec<Command>,
+    ) -> BoxFuture<'static, Results<Outcome>> {
+        Box::pin(async move { self.write(scope, commands).await })
+    }
+
+    fn session_router(&self) -> Option<Arc<SessionRouter>> {
+        self.host.router.get().cloned()
     }
 }
 

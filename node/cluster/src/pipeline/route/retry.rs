@@ -1,25 +1,16 @@
 //! Decides how long a request waits for the leader of its shard, and when it is sent again.
 
-use super::{RETRY_AFTER_MS, ShardRouter, leader_cache::KnownLeader, request_age::RequestAge};
-use crate::region::backend::{REQUEST_TIMEOUT, Unavailable};
+use super::{ShardRouter, leader_cache::KnownLeader};
+use crate::{
+    backend::{REQUEST_TIMEOUT, RETRY_AFTER_MS, RETRY_PAUSE, TRY_TIMEOUT, Unavailable},
+    rpc::{request_age::RequestAge, time_to_write},
+};
 use sojourn_consensus::{
     shard::WriteError,
     trace::{Reason, waiting},
 };
 use sojourn_core::ShardId;
-use std::time::Duration;
 use tokio::time::Instant;
-
-/// How long another node may answer nothing at all before this node looks for the leader again.
-pub(crate) const TRY_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The pause between two attempts.
-pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(20);
-
-/// How much longer than usual the answer to a write of this size may take: a second for every 4 MiB.
-pub(crate) fn time_to_write(bytes: usize) -> Duration {
-    Duration::from_secs(bytes as u64 >> 22)
-}
 
 impl ShardRouter {
     /// Tries the shard's leader, whichever node that is, until it answers. Gives up when no leader has answered

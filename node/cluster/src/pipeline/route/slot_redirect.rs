@@ -5,10 +5,12 @@
 //! The shards know better: a shard that does not serve a slot changes nothing, and names the other shard as long as
 //! it can.
 
-use super::{RETRY_AFTER_MS, ShardRouter, request_age::RequestAge};
-use crate::region::{
-    backend::{REQUEST_TIMEOUT, Unavailable},
-    remote::ForwardScope,
+use super::ShardRouter;
+use crate::{
+    backend::{REQUEST_TIMEOUT, RETRY_AFTER_MS, Unavailable},
+    pipeline::Pipeline,
+    routing::ForwardScope,
+    rpc::request_age::RequestAge,
 };
 use sojourn_core::{Answer, Command, Key, Op, Outcome, Query, Refusal, ShardId, Slot, region::RegionState};
 use sojourn_storage::env::millis;
@@ -122,8 +124,8 @@ impl ShardRouter {
                 match next_shard(&region, command, *to) {
                     Some(shard) => parts.entry(shard).or_default().push(at),
                     None => {
-                        let node = self.node.upgrade().ok_or(Unavailable::Loading)?;
-                        outcomes[at] = node.pipeline().write_apart(command).await?;
+                        let codec = self.codec.upgrade().ok_or(Unavailable::Loading)?;
+                        outcomes[at] = Pipeline::new(codec).write_apart(command).await?;
                     }
                 }
             }

@@ -1,7 +1,7 @@
 //! Tells clients which node leads each shard, and where the other regions are.
 
 use super::ShardRouter;
-use crate::region::backend::{ShardPlace, Topology};
+use crate::backend::{ShardPlace, Topology};
 use sojourn_core::{NodeId, placement::GroupName};
 use std::{
     collections::{BTreeMap, BTreeSet},

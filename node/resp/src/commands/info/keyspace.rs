@@ -1,7 +1,7 @@
 //! The last section of `INFO`: how many keys the databases have, and how many of them expire.
 
 use crate::call::Call;
-use sojourn_cluster::region::backend::{Read, Topology, Unavailable};
+use sojourn_cluster::backend::{Read, Topology, Unavailable};
 use sojourn_core::{
     Answer, NamespaceId, Query, Stamp,
     query::{Expiring, Filter},

@@ -1,0 +1,164 @@
+//! Finds ids that two residency areas each have a session for, and records them in the conflict log.
+//!
+//! While an area is unreachable, a write of one of its ids creates a second session elsewhere. Pinned sessions are not replicated
+//! between areas, so no stream reveals that. A region therefore stores when it lost contact with another area. Once all areas
+//! answer again, it asks them about each pinned session that it has created since.
+
+use crate::{
+    backend::{Backend, Unavailable, pages::Pages},
+    controller::{Controller, Next, Schedule, StepResult},
+    pipeline::store::Store,
+    routing::{ForwardScope, SessionRouter},
+    shards::staleness::LOST_AFTER,
+};
+use futures::future::{join_all, try_join_all};
+use sojourn_core::{
+    Answer, Command, Condition, Expiry, Key, NamespaceId, Op, Projection, Query, RegionId, Stamp,
+    control::ControlState,
+    migration::PROGRESS,
+    query::{Filter, Line},
+    state::{Conflict, Side},
+};
+use sojourn_proto::sessions::Failure;
+use std::{sync::Arc, time::Duration};
+use tokio::time::{Instant, timeout};
+
+/// How often other areas are probed. A duplicate can arise only after [`LOST_AFTER`] without an answer, so none is missed.
+const PROBE_EVERY: Duration = Duration::from_secs(2);
+
+/// How long before an outage was noticed a duplicate may have been created, in ms. Covers a change of coordinator and clock skew.
+const MARGIN_MS: u64 = 60_000;
+
+/// How many sessions are looked up at once.
+const PAGE: u64 = 64;
+
+/// The format whose nodes all know this kind of entry.
+const SINCE_FORMAT: u8 = 12;
+
+/// Looks for duplicate ids after an outage between areas.
+pub struct DuplicateIdCheck {
+    store: Store,
+    reachable_since: Instant,
+}
+
+impl DuplicateIdCheck {
+    /// The controller for a node.
+    pub fn new(store: Store) -> Self {
+        Self { store, reachable_since: Instant::now() }
+    }
+}
+
+impl Controller for DuplicateIdCheck {
+    const NAME: &'static str = "duplicate_id_check";
+
+    fn schedule(&self) -> Schedule {
+        Schedule::every(PROBE_EVERY).on_coordinator().delayed().long_running()
+    }
+
+    async fn step(&mut self) -> StepResult {
+        let Some(check) = Check::of(&self.store) else { return Ok(self.stand_by()) };
+        let done = if !check.are_areas_reachable().await {
+            self.reachable_since = Instant::now();
+            check.note_outage().await
+        } else if self.reachable_since.elapsed() > LOST_AFTER {
+            // By now the returned area has had time to apply the deletes that it missed.
+            check.after_outage().await
+        } else {
+            Ok(())
+        };
+        done.inspect_err(|error| tracing::debug!(%error, "cannot check for ids that exist in two areas; will retry"))?;
+        Ok(Next::Scheduled)
+    }
+
+    fn stand_by(&mut self) -> Next {
+        self.reachable_since = Instant::now();
+        Next::Scheduled
+    }
+}
+
+struct Check<'a> {
+    store: &'a Store,
+    router: &'a SessionRouter,
+    world: Arc<ControlState>,
+    /// Where the start of the unchecked period is stored.
+    marker: Key,
+}
+
+impl<'a> Check<'a> {
+    fn of(store: &'a Store) -> Option<Self> {
+        let (router, world) = (store.host.router.get()?, store.host.world()?);
+        let marker = Key::new(PROGRESS, format!("area-outage:{}", router.here.0).as_bytes()).ok()?;
+        let applies = router.written.now() >= SINCE_FORMAT;
+        (applies && !world.residency.staying.is_empty()).then_some(Self { store, router, world, marker })
+    }
+
+    /// The primaries of all home regions in other areas; `None` for one that has none in its area.
+    fn primaries(&self, key: &Key) -> impl Iterator<Item = Option<RegionId>> {
+        let residency = &self.world.residency;
+        let others = self.world.members().filter(|home| !residency.is_same_area(home.id, self.router.here));
+        others.map(|home| home.acting(key.slot()).filter(|primary| residency.is_same_area(*primary, home.id)))
+    }
+
+    async fn are_areas_reachable(&self) -> bool {
+        let answers = |primary: Option<RegionId>| async move {
+            let Some(primary) = primary else { return false };
+            let probe = self.router.regions.read(primary, self.marker.clone(), Projection::Summary);
+            matches!(timeout(LOST_AFTER / 2, probe).await, Ok(Ok(_)))
+        };
+        join_all(self.primaries(&self.marker).map(answers)).await.into_iter().all(|answers| answers)
+    }
+
+    async fn note_outage(&self) -> Result<(), Failure> {
+        if self.unchecked_since().await?.is_some() {
+            return Ok(());
+        }
+        let value = self.store.now_ms().saturating_sub(MARGIN_MS).to_be_bytes().into();
+        let op = Op::Set { value, expiry: Expiry::Never, condition: Condition::IfAbsent, get: false, owner: None };
+        self.write(Command::internal(self.marker.clone(), op)).await
+    }
+
+    async fn unchecked_since(&self) -> Result<Option<Stamp>, Unavailable> {
+        let query = Query::GetAtHome { key: self.marker.clone(), projection: Projection::Whole };
+        let Answer::Seen { view: Some(view), .. } = self.store.read_one(None, query).await? else { return Ok(None) };
+        Ok(view.fields.get(b"").and_then(|value| value.try_into().ok()).map(u64::from_be_bytes))
+    }
+
+    async fn after_outage(&self) -> Result<(), Failure> {
+        let Some(since) = self.unchecked_since().await? else { return Ok(()) };
+        let is_new = |line: &&Line| line.view.home == self.router.here && line.view.incarnation.stamp >= since;
+        for namespace in &self.world.residency.staying {
+            let mut pages = Pages::of(Arc::new(self.store.clone()), (*namespace, Filter::default()), PAGE, &[])?;
+            while let Some(page) = pages.next().await {
+                try_join_all(page?.lines.iter().filter(is_new).map(|line| self.look_up(*namespace, line))).await?;
+            }
+        }
+        self.write(Command::internal(self.marker.clone(), Op::Destroy)).await
+    }
+
+    /// Records a conflict for each other area that has a session with this id.
+    async fn look_up(&self, namespace: NamespaceId, line: &Line) -> Result<(), Failure> {
+        let is_unique = |key: &Key| self.router.minted_in(key).is_some();
+        let Some(key) = Key::new(namespace, &line.id).ok().filter(|key| !is_unique(key)) else { return Ok(()) };
+        for primary in self.primaries(&key) {
+            let primary = primary.ok_or(Unavailable::POSTPONED)?;
+            let theirs = match self.router.regions.read(primary, key.clone(), Projection::Summary).await? {
+                // The other area's user and labels must not be stored here.
+                Answer::Seen { view: Some(view), .. } if view.incarnation != line.view.incarnation => {
+                    Side { owner: None, ..Side::summary(&view) }
+                }
+                Answer::Withheld(home) => Side::withheld(home, line.view.kind),
+                _none => continue,
+            };
+            let conflict = Conflict::duplicate(key.clone(), self.store.now_ms(), Side::summary(&line.view), theirs);
+            if let Some(command) = conflict.command() {
+                self.write(command).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn write(&self, command: Command) -> Result<(), Failure> {
+        let written = self.store.write_within(ForwardScope::Region, vec![command]).await;
+        Ok(written.into_iter().try_for_each(|outcome| outcome.map(drop))?)
+    }
+}

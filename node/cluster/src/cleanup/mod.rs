@@ -1,0 +1,8 @@
+//! Controllers that remove or report data: expired sessions, tombstones, replicas outside their area, duplicate ids and old log
+//! entries.
+
+pub mod duplicate_ids;
+pub(crate) mod expiry;
+pub(crate) mod log_space;
+pub(crate) mod residency;
+pub(crate) mod tombstones;

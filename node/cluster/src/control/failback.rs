@@ -1,0 +1,103 @@
+//! Starts a failback only when it will be short.
+//!
+//! While a home region has no primary, the next one copies all that its streams have not brought. A returning region follows
+//! the acting primary only after it has reconciled its writes, so at first that is everything written during the outage.
+
+use super::{FIGURES_TIMEOUT, member::ControlMember, not_agreed::NotAgreed, surveys::ask_for_survey, undone::Undone};
+use sojourn_core::{
+    RegionId, ShardId,
+    control::{ControlState, Phase},
+    duties::ShardReport,
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+use tokio::time::{sleep, timeout};
+
+/// The most replication lag with which a failback starts, in ms.
+const LAG_MS_MAX: u64 = 5_000;
+
+/// How long a request for a failback waits for that.
+const CATCH_UP_WAIT: Duration = Duration::from_secs(5);
+
+/// The pause before the returning region is asked again.
+const ASK_EVERY: Duration = Duration::from_millis(100);
+
+impl ControlMember {
+    /// Waits until a region that is ready for a failback has the recent writes of its acting primaries.
+    pub(super) async fn until_caught_up(self: &Arc<Self>, region: RegionId) -> Result<(), NotAgreed> {
+        let primaries = self.known.latest().map(|state| acting_primaries(&state, region)).unwrap_or_default();
+        // The control group tells why it refuses.
+        if primaries.is_empty() {
+            return Ok(());
+        }
+        let Some(figures) = self.ask_figures(FIGURES_TIMEOUT).await else { return Err(NotAgreed::NoLeader) };
+        // Waiting for a primary that is lost would only prolong the outage.
+        let is_up = |primary: &RegionId| figures.silent_ms.get(primary).is_some_and(|ms| *ms <= LAG_MS_MAX);
+        let primaries = BTreeSet::from_iter(primaries.into_iter().filter(is_up));
+        let caught_up = async {
+            while !self.shard_reports(region).await.is_ok_and(|shards| is_caught_up(&shards, &primaries)) {
+                sleep(ASK_EVERY).await;
+            }
+        };
+        timeout(CATCH_UP_WAIT, caught_up).await.map_err(|_| NotAgreed::Lagging)
+    }
+
+    async fn shard_reports(&self, region: RegionId) -> Result<BTreeMap<ShardId, ShardReport>, Undone> {
+        if region == self.here {
+            return Ok(self.store.shard_reports().await?);
+        }
+        Ok(ask_for_survey(&self.peers, &self.directory, region, 0).await?.shards)
+    }
+}
+
+/// The regions that a failback would replace; none if it would be refused.
+fn acting_primaries(state: &ControlState, region: RegionId) -> BTreeSet<RegionId> {
+    let home = state.regions.get(&region);
+    let ready = home.filter(|home| matches!(home.phase, Phase::Returning(_)) && home.may_act_again());
+    ready.map(|home| home.holders()).unwrap_or_default()
+}
+
+fn is_caught_up(shards: &BTreeMap<ShardId, ShardReport>, primaries: &BTreeSet<RegionId>) -> bool {
+    shards.values().all(|shard| primaries.iter().all(|primary| follows_closely(shard, *primary)))
+}
+
+fn follows_closely(shard: &ShardReport, primary: RegionId) -> bool {
+    let shared = shard.followed.iter().filter(|(source, progress)| source.region == primary && progress.shares_slots());
+    let ages_ms = Vec::from_iter(shared.map(|(source, _)| shard.ages_ms.get(source)));
+    !ages_ms.is_empty() && ages_ms.into_iter().all(|age_ms| age_ms.is_some_and(|ms| *ms <= LAG_MS_MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sojourn_core::{
+        Slot, SlotSet,
+        change_stream::{Progress, Source},
+    };
+
+    const EU: RegionId = RegionId(1);
+
+    /// A region with one shard, which follows a shard of eu for each of these ages.
+    fn following(ages_ms: &[Option<u64>]) -> BTreeMap<ShardId, ShardReport> {
+        let mut report = ShardReport::default();
+        for (shard, age_ms) in (0..).map(ShardId).zip(ages_ms) {
+            let (source, slots) = (Source { region: EU, shard }, SlotSet::of_slots([Slot::default()]));
+            report.followed.insert(source, Progress { slots, ..Progress::default() });
+            report.ages_ms.extend(age_ms.map(|ms| (source, ms)));
+        }
+        [(ShardId(0), report)].into()
+    }
+
+    #[test]
+    fn every_stream_from_an_acting_primary_must_be_current() {
+        let has_caught_up = |ages_ms| is_caught_up(&following(ages_ms), &[EU].into());
+        assert!(has_caught_up(&[Some(90), Some(LAG_MS_MAX)]));
+        assert!(!has_caught_up(&[Some(90), Some(LAG_MS_MAX + 1)]));
+        assert!(!has_caught_up(&[Some(90), None]), "a stream that has not resumed has no age");
+        assert!(!has_caught_up(&[]));
+        assert!(is_caught_up(&following(&[None]), &BTreeSet::new()), "a lost primary is not waited for");
+    }
+}

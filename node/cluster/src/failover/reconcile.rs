@@ -1,0 +1,155 @@
+//! Settles what this region wrote while others acted for it, and what it wrote for a home region that it acted for
+//! when it was lost. Writes that cannot be merged go to the conflict log (`journal`).
+//!
+//! These writes do not change meanwhile: this region orders no writes of that home region, and what other regions'
+//! records replace is kept in the outbox. So the next leader of the system group finds the same writes and sends the
+//! same requests. Each write has its own request, identified by the session and its version, so it is counted once.
+
+use super::{driver::Driver, unsettled_pages::catch_up_page};
+use crate::control::undone::Undone;
+use sha2::{Digest, Sha256};
+use sojourn_core::{
+    Bug, Command, Key, Op, Outcome, Record, RegionId, Request, ShardId,
+    change_stream::Span,
+    control::{ControlCommand, ControlState, Region, Step},
+    duties::{Believed, CopiedUpTo, ShardReport, received_up_to, settle_op},
+    reconciliation::Tally,
+    residency::Residency,
+    tombstones::{CLOCK_SLACK_MS, Return},
+};
+use sojourn_proto::wire::encode;
+use std::collections::BTreeMap;
+
+/// How often in a row a refused session is sent again: the acting region may have to load the fields of its own
+/// record from disk first. If no region acts yet, the whole duty is repeated later.
+const ATTEMPTS_MAX: usize = 8;
+
+impl Driver {
+    /// Lets `acting` settle what this region wrote for a home region and others had not received when the right to
+    /// act changed hands, then reports that. The results are copied back only afterwards, so that a new leader of the
+    /// system group finds the same sessions until then.
+    pub(crate) async fn settle(
+        &self,
+        (world, home): (&ControlState, &Region),
+        acting: RegionId,
+        how: Return,
+        shards: &BTreeMap<ShardId, ShardReport>,
+    ) -> Result<(), Undone> {
+        let here = self.host.here();
+        let policies =
+            self.host.region().namespaces.values().map(|namespace| namespace.policy.foreign_absolute_ms).min();
+        let is_outlasted =
+            home.is_outlasted(self.host.now_ms(), policies.unwrap_or(0)) && !world.is_only_holder(home.id);
+        if is_outlasted && how == Return::Merge && home.id == here {
+            // The others may have dropped tombstones that this region lacks, so it returns by copy.
+            let (region, at) = (here, self.host.now_ms());
+            self.propose(ControlCommand::Outrun { region, tombstones: 0, at }).await?;
+            return Err(Undone::Overtaken);
+        }
+        let how = if is_outlasted { Return::Copy } else { how };
+        let mut orphans = Tally::default();
+        // The planted bug: the writes are dropped without being settled.
+        let drops = self.host.env().planted_bugs.has(Bug::DropsOrphans);
+        for (shard, standing) in shards.iter().filter(|_| !drops) {
+            let told = received_up_to(home, here, (*shard, standing));
+            self.settle_shard(home, (acting, how), (*shard, told), &world.residency, &mut orphans).await?;
+        }
+        tracing::info!(home = home.id.0, ?orphans, "reconciled this region's unreplicated writes");
+        self.step(home.id, home.epoch, Step::Settled { by: here, orphans }).await
+    }
+
+    /// Copies from `acting` what has become of the sessions of this region, then reports that. Its shards log that they
+    /// have everything, so whatever they wrote before may be replaced from then on.
+    pub(crate) async fn reconcile(
+        &self,
+        own: &Region,
+        acting: RegionId,
+        shards: &BTreeMap<ShardId, ShardReport>,
+    ) -> Result<(), Undone> {
+        for (shard, standing) in shards {
+            // The acting region stamps its writes by its own clock.
+            let since = received_up_to(own, own.id, (*shard, standing)).stamp.saturating_sub(CLOCK_SLACK_MS);
+            self.pull((own.id, own.epoch), acting, (*shard, standing), since, &Believed::default()).await?;
+            self.write(*shard, Op::CaughtUp { home: own.id, epoch: own.epoch }, 1).await?;
+        }
+        self.step(own.id, own.epoch, Step::Reconciled).await
+    }
+
+    async fn settle_shard(
+        &self,
+        home: &Region,
+        (acting, how): (RegionId, Return),
+        (shard, told): (ShardId, CopiedUpTo),
+        residency: &Residency,
+        orphans: &mut Tally,
+    ) -> Result<(), Undone> {
+        let mut span = Span::all_after(None);
+        loop {
+            let (mut left, until) = catch_up_page(&self.store, shard, (home.id, home.epoch), told, span).await?;
+            // Nobody else has written to the others.
+            left.retain(|(key, record)| residency.tells((self.host.here(), acting), key, record));
+            left.iter_mut().for_each(|(key, record)| *key = residency.told_under(acting, key, record));
+            for _attempt in 0..ATTEMPTS_MAX {
+                if !left.is_empty() {
+                    left = self.settle_page(home, (acting, how), left, orphans).await?;
+                }
+            }
+            if !left.is_empty() {
+                return Err(Undone::NotYet(acting));
+            }
+            let Some(until) = until else { return Ok(()) };
+            span = Span::all_after(Some(until));
+        }
+    }
+
+    /// Sends some sessions to be settled. Returns those that were refused.
+    async fn settle_page(
+        &self,
+        home: &Region,
+        (acting, how): (RegionId, Return),
+        page: Vec<(Key, Record)>,
+        orphans: &mut Tally,
+    ) -> Result<Vec<(Key, Record)>, Undone> {
+        let here = self.host.here();
+        let commands = page.iter().map(|(key, mine)| settle_one(here, home, how, key, mine)).collect();
+        let mut left = Vec::new();
+        for (orphan, outcome) in page.into_iter().zip(self.host.remote()?.write(acting, commands).await) {
+            match outcome? {
+                Outcome::Settled(tally) => add(orphans, tally),
+                Outcome::Refused(_) => left.push(orphan),
+                strange => return Err(Undone::Refused(strange)),
+            }
+        }
+        Ok(left)
+    }
+}
+
+/// The command that settles one session.
+fn settle_one(by: RegionId, home: &Region, how: Return, key: &Key, mine: &Record) -> Command {
+    let op = settle_op(by, home, how, key, mine);
+    let request = Request { origin: origin(by, home.id, home.epoch), sequence: name(key, mine), settled: 0 };
+    Command { request, ..Command::internal(key.clone(), op) }
+}
+
+/// The request origin of this return, distinct from all others that write to a shard.
+fn origin(by: RegionId, home: RegionId, epoch: u32) -> u64 {
+    first_bytes(&[b"return", &encode(&(by, (home, epoch)))[..]].concat()).max(1)
+}
+
+/// The request number of a session within its return.
+fn name(key: &Key, mine: &Record) -> u64 {
+    first_bytes(&encode(&(key.clone(), mine.version))).max(1)
+}
+
+fn first_bytes(bytes: &[u8]) -> u64 {
+    let digest = Sha256::digest(bytes);
+    digest.first_chunk().map_or(0, |first| u64::from_le_bytes(*first))
+}
+
+fn add(sum: &mut Tally, more: Tally) {
+    let Tally { already_applied, merged, fast_forwarded, journaled } = more;
+    sum.already_applied += already_applied;
+    sum.merged += merged;
+    sum.fast_forwarded += fast_forwarded;
+    sum.journaled += journaled;
+}

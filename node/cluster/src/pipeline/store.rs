@@ -1,0 +1,251 @@
+//! The pipeline after the encode stage, as the [`Backend`] of a node's own components.
+
+use super::{
+    encode::Codec,
+    migration::MigrationRouter,
+    propose::{ShardLeader, turns::borrow_turn},
+    pubsub::PubSub,
+    route::{ShardRouter, request_ids::RequestIds},
+};
+use crate::{
+    backend::{
+        Backend, Read, Results, SPREAD_MS_MAX, Topology, Unavailable,
+        admit::Admission,
+        asking,
+        bulk::{BulkOperation, BulkOutcome, revocation_of, shard_keys},
+        holding,
+        subscribers::Subscribers,
+        turn::Turn,
+    },
+    host::Host,
+    metadata::Metadata,
+    routing::{ForwardScope, ShardWriter},
+    rpc::{Handlers, local},
+};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use sojourn_consensus::shard::Notice;
+use sojourn_core::{
+    Answer, Command, Key, NamespaceId, Op, Outcome, RegionId, ShardId, Slot, Stamp,
+    control::ControlState,
+    region::{RegionCommand, RegionOutcome, RegionState},
+};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+};
+use tokio::sync::broadcast;
+
+/// The region's sessions, with their values as they are stored.
+#[derive(Clone)]
+pub struct Store {
+    pub(crate) host: Arc<Host>,
+    pub(crate) admit: Arc<Admission>,
+    pub(crate) migration: Arc<MigrationRouter>,
+    pub(crate) route: Arc<ShardRouter>,
+    pub(crate) propose: Arc<ShardLeader>,
+    pub(crate) pubsub: Arc<PubSub>,
+    metadata: Arc<Metadata>,
+}
+
+impl Store {
+    pub(crate) fn new(host: Arc<Host>, metadata: Arc<Metadata>, codec: Weak<Codec>) -> Self {
+        let request_ids = Arc::new(RequestIds::new(host.env.random.next_u64()));
+        let propose = Arc::new(ShardLeader::new(host.clone(), request_ids.clone()));
+        let route = Arc::new(ShardRouter::new(host.clone(), propose.clone(), request_ids, codec));
+        let migration = Arc::new(MigrationRouter::new(host.clone(), route.clone()));
+        let pubsub = Arc::new(PubSub::new(host.clone()));
+        Self { host, admit: Arc::default(), migration, route, propose, pubsub, metadata }
+    }
+
+    pub(crate) fn serve(&self, handlers: &mut Handlers) {
+        self.propose.serve(handlers);
+        self.migration.serve(handlers);
+        self.pubsub.serve(handlers);
+        handlers.on(local::LEADER, &self.route, |route, shard, reply| {
+            reply.send(&route.own_lead(shard).map(|lead| (lead.term, lead.node)))
+        });
+        handlers
+            .on(local::MEMORY_FULL, self, |store, (), _| store.admit.memory_full.report(store.host.env.clock.boot()));
+        handlers.spawn(local::SHARD_REPORT, self, |store, shard| async move { Ok(store.report_here(shard).await) });
+    }
+
+    /// Enters the pipeline at the route stage, so a migration's old store has no say. See [`ForwardScope`].
+    pub fn write_within(&self, scope: ForwardScope, commands: Vec<Command>) -> BoxFuture<'static, Results<Outcome>> {
+        self.route.clone().write_within(scope, commands)
+    }
+
+    /// The same for reads.
+    pub fn read_directly(&self, reads: Vec<Read>) -> BoxFuture<'static, Results<Answer>> {
+        let route = self.route.clone();
+        Box::pin(async move { route.read(reads).await })
+    }
+
+    /// Runs the operation on every shard of this region, and repeats it until there is nothing left to end.
+    ///
+    /// # Errors
+    /// A shard does not answer; some sessions may have been ended.
+    pub async fn run_bulk(&self, operation: BulkOperation) -> Result<BulkOutcome, Unavailable> {
+        let BulkOperation { namespace, op, .. } = &operation;
+        if let Op::Revoke { user, epoch, .. } = op {
+            let everywhere = holding(&self.region().slots).into_iter().map(|shard| (shard, user.clone())).collect();
+            let highest = asking::epochs(self, *namespace, everywhere).await?.into_iter().max().unwrap_or(0);
+            // An equal epoch was drawn by another revocation, or by an earlier attempt at this one whose answer was
+            // lost.
+            if highest >= *epoch {
+                return Ok(BulkOutcome::EpochTooLow { highest });
+            }
+        }
+        if let Op::LearnRevocations { known, .. } = op {
+            for news in known {
+                let here = revocation_of(self, news.namespace, &news.user).await?;
+                if here.epoch() >= news.revocation.epoch() && !here.includes(&news.revocation) {
+                    return Ok(BulkOutcome::EpochTooLow { highest: here.epoch() });
+                }
+            }
+        }
+        self.write_to_all_shards(&operation).await.map(BulkOutcome::Ended)
+    }
+
+    /// Has every shard log an operation for the sessions whose writes this region orders. Returns how many it ended.
+    ///
+    /// # Errors
+    /// A shard does not answer or refuses; the others may have logged it.
+    pub(crate) async fn write_to_all_shards(&self, operation: &BulkOperation) -> Result<u64, Unavailable> {
+        let write = |commands| self.write_within(ForwardScope::Region, commands);
+        operation.write_by(self, write).await
+    }
+
+    /// One key in each shard, for commands that concern the shard itself.
+    pub fn shard_keys(&self, namespace: NamespaceId) -> BTreeMap<ShardId, Key> {
+        shard_keys(&self.region().slots, namespace)
+    }
+}
+
+impl Backend for Store {
+    fn write(&self, commands: Vec<Command>) -> BoxFuture<'static, Vec<Result<Outcome, Unavailable>>> {
+        let migration = self.migration.clone();
+        Box::pin(async move { migration.route_writes(ForwardScope::World, commands).await })
+    }
+
+    fn read(&self, reads: Vec<Read>) -> BoxFuture<'static, Vec<Result<Answer, Unavailable>>> {
+        let migration = self.migration.clone();
+        Box::pin(async move { migration.route_reads(reads).await })
+    }
+
+    fn turn(&self, slot: Slot, is_contended: bool) -> BoxFuture<'static, Option<Turn>> {
+        let store = self.clone();
+        Box::pin(async move {
+            let leader = store.route.leader(store.host.agreed()?.slots.shard(slot))?;
+            if leader == store.host.options.node {
+                Some(store.propose.turns.take(slot).await)
+            } else if is_contended {
+                borrow_turn(&store.host.peers, leader, store.host.env.random.next_u64(), slot).await
+            } else {
+                None
+            }
+        })
+    }
+
+    fn written_format(&self) -> u8 {
+        self.host.written().now()
+    }
+
+    fn other_regions(&self) -> Vec<RegionId> {
+        self.host.other_regions()
+    }
+
+    fn run_bulk_at(
+        &self,
+        region: RegionId,
+        operation: BulkOperation,
+    ) -> BoxFuture<'static, Result<BulkOutcome, Unavailable>> {
+        if region == self.host.here() {
+            let store = self.clone();
+            return Box::pin(async move { store.run_bulk(operation).await });
+        }
+        match self.host.router.get() {
+            Some(router) => router.regions.run_bulk(region, operation),
+            None => Box::pin(std::future::ready(Err(Unavailable::Loading))),
+        }
+    }
+
+    fn log_out_elsewhere(&self, namespace: NamespaceId, user: &[u8]) -> BoxFuture<'static, Result<u64, Unavailable>> {
+        let (migration, user) = (self.migration.clone(), user.into());
+        Box::pin(async move { migration.log_out_elsewhere(namespace, user).await })
+    }
+
+    fn world(&self) -> Option<Arc<ControlState>> {
+        self.host.world()
+    }
+
+    fn silent_within_ms(&self, regions: &[RegionId]) -> Option<u64> {
+        let router = self.host.router.get()?;
+        let world = router.world.borrow();
+        let world = world.as_ref()?;
+        // Who was replaced under a lease has stopped, and learns of revocations before it gets another one.
+        let has_stopped = |region: &RegionId| {
+            let acts = world.regions.values().any(|home| home.holders().contains(region));
+            let is_replaced = world.regions.get(region).is_some_and(|own| own.away && own.handover().is_none());
+            world.is_leased(*region) && is_replaced && !acts
+        };
+        if regions.iter().all(has_stopped) {
+            return Some(0);
+        }
+        // A region renews its lease only as long as it hears half of the others at least, and so one that knows.
+        let is_known_to_most = 2 * regions.len() < world.regions.len();
+        let is_bounded = is_known_to_most && regions.iter().all(|region| world.is_leased(*region));
+        is_bounded.then(|| world.failover.lease_ms.saturating_add(SPREAD_MS_MAX))
+    }
+
+    fn admission(&self) -> &Admission {
+        &self.admit
+    }
+
+    fn is_memory_full(&self) -> bool {
+        self.admit.memory_full.holds(|| self.host.env.clock.boot())
+    }
+
+    fn expired_sessions(&self) -> u64 {
+        let held = self.host.shards.all().into_iter();
+        held.map(|(_, shard)| shard.group.machine().turnover().expired).sum()
+    }
+
+    fn change_region(&self, command: RegionCommand) -> BoxFuture<'static, Result<RegionOutcome, Unavailable>> {
+        let metadata = self.metadata.clone();
+        Box::pin(async move { metadata.change_for_operator(command).await })
+    }
+
+    fn region(&self) -> Arc<RegionState> {
+        self.host.region()
+    }
+
+    fn topology(&self) -> Arc<Topology> {
+        self.route.topology()
+    }
+
+    fn subscribe(&self) -> broadcast::Receiver<Arc<Notice>> {
+        self.pubsub.notices.subscribe()
+    }
+
+    fn publish(&self, namespace: NamespaceId, channel: Bytes, message: Bytes) {
+        self.pubsub.publish((namespace, (Box::from(&*channel), Box::from(&*message))));
+    }
+
+    fn subscribers(&self) -> Arc<Subscribers> {
+        self.pubsub.subscribers.clone()
+    }
+
+    fn count_subscribers(&self, namespace: NamespaceId, channels: Vec<Box<[u8]>>) -> BoxFuture<'static, Vec<u64>> {
+        let pubsub = self.pubsub.clone();
+        Box::pin(async move { pubsub.count_in_region((namespace, channels)).await })
+    }
+
+    fn now_ms(&self) -> Stamp {
+        self.host.now_ms()
+    }
+
+    fn random_u64(&self) -> u64 {
+        self.host.env.random.next_u64()
+    }
+}

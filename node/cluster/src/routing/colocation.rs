@@ -1,0 +1,168 @@
+//! Moves the keys of one command to one region, so that one log entry can apply it atomically.
+//!
+//! They move to the client's region if it has one of them, so data follows its user. A key that is being written cannot move, so the
+//! others move to it: a shared index stays where it is.
+
+use super::{ARRIVE_TIMEOUT, ForwardScope, OrderedBy, SessionRouter, not_proposed, waits::WaitReason};
+use crate::{backend::only, shards::Shard};
+use futures::future::try_join_all;
+use sojourn_consensus::shard::WriteError;
+use sojourn_core::{Command, Key, Life, Op, Outcome, Projection, Refusal, RegionId, Version};
+use std::{collections::BTreeMap, time::Duration};
+use tokio::time::{Instant, sleep};
+
+/// For how long moves are begun. They take some round trips, which have to fit into the request's timeout.
+const COLOCATE_WITHIN: Duration = Duration::from_millis(2_500);
+
+/// The pause before keys that are in use are tried again.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// How many operations are tried for a key, which may have ended, been created or been changed since it was seen.
+const GUESSES_MAX: usize = 4;
+
+/// The primary of each key of a command that has a record somewhere.
+pub(super) type Primaries = BTreeMap<Key, RegionId>;
+
+/// What became of a key that was to move.
+pub(super) enum Moved {
+    /// It is in this region. If it was watched and unchanged, it has this version now.
+    To(RegionId, Option<Version>),
+    /// It has no record.
+    Missing,
+    /// It stays for this reason.
+    Refused(Refusal),
+}
+
+impl SessionRouter {
+    /// Whether a command with these primaries needs [`Self::colocate`].
+    pub(super) fn is_scattered(&self, command: &Command, primaries: &Primaries) -> bool {
+        primaries.values().min() != primaries.values().max() && self.moves_keys(&command.key)
+    }
+
+    /// Finds the primaries of a command's keys.
+    pub(super) async fn primaries(&self, held: &Shard, command: &Command) -> Result<Primaries, WriteError> {
+        let mut keys = Vec::new();
+        command.push_keys(&mut keys);
+        let found = keys.into_iter().map(|key| async move {
+            let region = match self.place(held, key) {
+                OrderedBy::Here => Some(self.here),
+                OrderedBy::Away(region) => Some(self.once_arrived(held, key, region).await?),
+                OrderedBy::Unknown => {
+                    self.find(held, key, &Projection::Summary, false).await?.map(|(region, _)| region)
+                }
+                OrderedBy::Astray(_) => return Err(WriteError::NotLeader),
+                OrderedBy::Nobody(home) => return Err(WriteError::NotActing(home)),
+            };
+            Ok(region.map(|region| (key.clone(), region)))
+        });
+        Ok(try_join_all(found).await?.into_iter().flatten().collect())
+    }
+
+    /// Moves keys until they have one primary, and returns it. The versions that `command` watches are updated, since a move is no
+    /// change to its client.
+    pub(super) async fn colocate(
+        &self,
+        held: &Shard,
+        command: &mut Command,
+        mut primaries: Primaries,
+    ) -> Result<Result<RegionId, Refusal>, WriteError> {
+        let (began, residency, namespace) = (Instant::now(), held.group.machine().residency(), command.key.namespace());
+        let own = primaries.values().find(|region| **region == self.here);
+        let mut to = own.or(primaries.values().min()).copied().unwrap_or(self.here);
+        // The region of a session that cannot leave its area.
+        let mut pinned = None;
+        loop {
+            let away =
+                Vec::from_iter(primaries.iter().filter(|(_, at)| **at != to).map(|(key, at)| (key.clone(), *at)));
+            let Some((_, region)) = away.first() else { return Ok(Ok(to)) };
+            if began.elapsed() >= COLOCATE_WITHIN {
+                return Ok(Err(Refusal::InUse { region: *region }));
+            }
+            self.waits.count(WaitReason::Move);
+            let watched = command.op.watched_mut();
+            let version_of =
+                |key: &Key| watched.iter().find(|(other, _)| other == key).and_then(|(_, version)| *version);
+            let moves =
+                Vec::from_iter(away.iter().map(|(key, at)| self.move_key(held, key, (*at, to), version_of(key))));
+            let (moves, was_pinned, mut in_use) = (try_join_all(moves).await?, pinned.is_some(), None);
+            for ((key, at), moved) in away.into_iter().zip(moves) {
+                match moved {
+                    Moved::To(region, version) => {
+                        let seen = watched.iter().find(|(other, _)| *other == key).map(|(_, seen)| *seen);
+                        let same = watched.iter_mut().filter(|(other, old)| *other == key && Some(*old) == seen);
+                        same.for_each(|(_, old)| *old = version.or(*old));
+                        primaries.insert(key, region);
+                    }
+                    Moved::Missing => drop(primaries.remove(&key)),
+                    Moved::Refused(Refusal::Stays) if was_pinned => return Ok(Err(Refusal::Stays)),
+                    Moved::Refused(Refusal::Stays) => pinned = Some(at),
+                    Moved::Refused(_) => in_use = Some(at),
+                }
+            }
+            let is_allowed =
+                |region: &RegionId| pinned.is_none_or(|pinned| residency.allows(*region, namespace, pinned));
+            to = in_use.into_iter().chain([to]).find(is_allowed).or(pinned).unwrap_or(to);
+            if in_use.is_some() {
+                sleep(RETRY_PAUSE).await;
+            }
+        }
+    }
+
+    /// Moves a session or its tombstone, and waits until it has arrived.
+    async fn move_key(
+        &self,
+        held: &Shard,
+        key: &Key,
+        (from, to): (RegionId, RegionId),
+        mut watched: Option<Version>,
+    ) -> Result<Moved, WriteError> {
+        let known = held.group.machine().record(key);
+        let mut has_ended = known.as_ref().is_some_and(|record| record.life != Life::Live);
+        for _guess in 0..GUESSES_MAX {
+            let op = match watched {
+                _ if has_ended => Op::MoveTombstone { to },
+                Some(version) => Op::ReleaseIf { to, version },
+                None => Op::Release { to, leaves_area: false },
+            };
+            match self.begin_move(key, from, op).await? {
+                Outcome::Written { version, .. } => {
+                    return self.arrive(held, key, to, watched.map(|_| version.moved())).await;
+                }
+                Outcome::Count(_changed) => watched = None,
+                Outcome::Refused(Refusal::Gone) => has_ended = true,
+                Outcome::Refused(Refusal::Exists) => has_ended = false,
+                // With a tombstone that its primary has collected already, this region would refuse the command.
+                Outcome::Refused(Refusal::Missing) if known.is_none() => return Ok(Moved::Missing),
+                Outcome::Refused(refusal) => return Ok(Moved::Refused(refusal)),
+                _moved_or_there => return self.arrive(held, key, to, None).await,
+            }
+        }
+        Ok(Moved::Refused(Refusal::Busy))
+    }
+
+    /// Has the primary of a key, which is probably `from`, apply an operation that moves it.
+    pub(super) async fn begin_move(&self, key: &Key, from: RegionId, op: Op) -> Result<Outcome, WriteError> {
+        let writer = self.writer.upgrade().ok_or(WriteError::Stopped)?;
+        let moved = only(writer.write_within(ForwardScope::World, vec![Command::internal(key.clone(), op)]).await);
+        moved.map_err(|error| not_proposed(error.region().unwrap_or(from), &error))
+    }
+
+    /// Waits for a key whose move has begun.
+    pub(super) async fn arrive(
+        &self,
+        held: &Shard,
+        key: &Key,
+        to: RegionId,
+        version: Option<Version>,
+    ) -> Result<Moved, WriteError> {
+        if to == self.here {
+            self.wait_locally(held, key, ARRIVE_TIMEOUT / 2).await;
+        }
+        let region = self.wait_for_arrival(held, to, key, Instant::now() + ARRIVE_TIMEOUT).await?;
+        // The local replica may still show the old primary.
+        held.updated_staleness()
+            .filter(|_| region != self.here)
+            .inspect(|copies| copies.note_remote_session(key, region));
+        Ok(Moved::To(region, version))
+    }
+}

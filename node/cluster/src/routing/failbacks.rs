@@ -1,0 +1,87 @@
+//! Lets requests wait while a region gets its sessions back. Nobody acts for them then, as after a loss, but only for a few
+//! round trips, and a person has chosen that moment.
+//!
+//! The region that acts next does not know what the one before has answered. So a write waits only where it is certain that
+//! nothing was written.
+
+use super::SessionRouter;
+use crate::shards::Shard;
+use sojourn_consensus::shard::{WriteBatch, WriteError};
+use sojourn_core::{Bug, RegionId, control::Phase};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// How long a request waits: a little less than it may take.
+const WAIT_MAX: Duration = Duration::from_secs(4);
+
+/// How long after the agreement it may take until all shards and regions act by it.
+const TAIL: Duration = Duration::from_secs(3);
+
+/// The pause before a request is tried again.
+const PAUSE: Duration = Duration::from_millis(20);
+
+impl SessionRouter {
+    /// Whether some region is getting its sessions back, or has just now.
+    pub(crate) fn is_failing_back(&self) -> bool {
+        let is_recent = self.failback_heard.lock().is_some_and(|heard| heard.elapsed() < TAIL);
+        let is_near = is_recent || self.world.borrow().as_ref().is_some_and(|world| world.is_failing_back());
+        is_near && !self.plants.has(Bug::FailbacksRefuse)
+    }
+
+    /// Pauses if a request that `began` then and finds that nobody acts for `home` should be tried again, and returns whether it
+    /// should. Others may have heard of a failback before this node.
+    pub(crate) async fn pause_for_failback(&self, home: RegionId, began: Instant) -> bool {
+        let is_returning = || {
+            let world = self.world.borrow();
+            let home = world.as_ref().and_then(|world| world.regions.get(&home));
+            home.is_some_and(|home| matches!(home.phase, Phase::Returning(_))) && !self.plants.has(Bug::FailbacksRefuse)
+        };
+        let waits = began.elapsed() < WAIT_MAX && (self.is_failing_back() || is_returning());
+        if waits {
+            sleep(PAUSE).await;
+        }
+        waits
+    }
+
+    /// Tries something that writes nothing until a failback is no longer in its way.
+    pub(super) async fn patiently<T, F>(&self, began: Instant, attempt: impl Fn() -> F) -> Result<T, WriteError>
+    where
+        F: Future<Output = Result<T, WriteError>>,
+    {
+        loop {
+            match attempt().await {
+                Err(WriteError::NotActing(home)) if self.pause_for_failback(home, began).await => {}
+                done => return done,
+            }
+        }
+    }
+
+    /// Whether a batch could be applied here during a failback and refused nevertheless: the shard is about to act, or has no
+    /// lease yet.
+    pub(crate) fn is_too_early(&self, held: &Shard, batch: &WriteBatch) -> bool {
+        if !batch.needs_lease() || batch.settles().is_some() || !self.is_failing_back() {
+            return false;
+        }
+        let sessions = held.group.machine();
+        let is_about_to_act = |key| {
+            let home = sessions.record(key).map_or(self.here, |record| record.home);
+            home == self.here
+                && !sessions.acts_for(home)
+                && self.acting(home, key).is_none_or(|acting| acting == self.here)
+        };
+        batch.keys().iter().any(is_about_to_act)
+            || !sessions.vouches(&self.leases)
+            || self.uncovered(held, batch.keys()).is_some()
+    }
+
+    /// Waits until that is over.
+    pub(crate) async fn until_in_time(&self, held: &Shard, batch: &WriteBatch) {
+        let began = Instant::now();
+        while self.is_too_early(held, batch) && self.pause_for_failback(self.here, began).await {}
+    }
+
+    /// Notes that a failback is under way, or was until now.
+    pub(crate) fn note_failback(&self) {
+        *self.failback_heard.lock() = Some(Instant::now());
+    }
+}

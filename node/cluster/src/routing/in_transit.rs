@@ -1,0 +1,150 @@
+//! Sessions that are moving to another home region: they are frozen, or their move is committed and the new home region
+//! has not taken them in yet.
+//!
+//! Nobody orders them meanwhile. Requests for them wait until the new region says that it orders them. Before that it
+//! may not even know them, and a write there would create another session.
+
+use super::{ARRIVE_TIMEOUT, SessionRouter};
+use crate::shards::Shard;
+use parking_lot::Mutex;
+use sojourn_consensus::shard::WriteError;
+use sojourn_core::{Answer, Key, Life, Projection, RegionId, State};
+use std::{collections::BTreeMap, time::Duration};
+use tokio::time::{Instant, sleep};
+
+/// How many arrivals are remembered. With more, all are forgotten, and each session has to be asked for once more.
+const ARRIVALS_MAX: usize = 65_536;
+
+/// The pause between two questions where a session is.
+const ASK_PAUSE: Duration = Duration::from_millis(5);
+
+/// Sessions that were seen where they moved to, with the number of times that they had moved by then.
+#[derive(Default)]
+pub struct InTransit {
+    seen: Mutex<BTreeMap<Key, u32>>,
+}
+
+impl InTransit {
+    fn note(&self, key: &Key, home_epoch: u32) {
+        let mut seen = self.seen.lock();
+        if seen.len() >= ARRIVALS_MAX {
+            seen.clear();
+        }
+        seen.insert(key.clone(), home_epoch);
+    }
+
+    fn has(&self, key: &Key, home_epoch: u32) -> bool {
+        self.seen.lock().get(key).is_some_and(|seen| *seen >= home_epoch)
+    }
+}
+
+/// A region's answer to the question who orders a session.
+enum HomeClaim {
+    /// It does itself.
+    Mine,
+    /// Another one does.
+    Of(RegionId),
+    /// It does not answer, or knows no such session.
+    Nothing,
+}
+
+impl SessionRouter {
+    /// The home region that a session has moved to according to the local copy, unless it was seen there already. For a
+    /// frozen session that is still the old one, whose primary knows whether the move takes place.
+    pub(crate) fn on_its_way(&self, held: &Shard, key: &Key) -> Option<RegionId> {
+        let sessions = held.group.machine();
+        let record = sessions.record(key)?;
+        let travelled = record.version.home_epoch;
+        let matters = || record.life == Life::Live || sessions.audit(|state| state.is_tombstone_in_transit(key));
+        (record.is_frozen() || travelled > 0 && matters() && !self.in_transit.has(key, travelled))
+            .then_some(record.home)
+    }
+
+    /// The region that orders a session which the local copy places at `region`: once it has arrived, if it is moving.
+    pub(super) async fn once_arrived(&self, held: &Shard, key: &Key, region: RegionId) -> Result<RegionId, WriteError> {
+        let Some(home) = self.on_its_way(held, key) else { return Ok(region) };
+        self.wait_for_arrival(held, home, key, Instant::now() + ARRIVE_TIMEOUT).await
+    }
+
+    /// The home region that a session is still moving to, if the answer of the region that should order it points to
+    /// that.
+    pub(crate) fn still_to_come(&self, held: &Shard, key: &Key, answer: &Answer) -> Option<RegionId> {
+        match answer {
+            Answer::Elsewhere(home) | Answer::EndedElsewhere(home) => Some(*home),
+            Answer::Seen { token: None, .. } => self.on_its_way(held, key),
+            _known => None,
+        }
+    }
+
+    /// Waits up to `time` for a key that is moving to this region. Asking its old primary would take a round trip each time.
+    pub(super) async fn wait_locally(&self, held: &Shard, key: &Key, time: Duration) {
+        let has_arrived = |state: &State| state.record(key).is_some_and(|record| state.orders(key, record));
+        let deadline = Instant::now() + time;
+        while !held.group.machine().audit(has_arrived) && Instant::now() < deadline {
+            sleep(ASK_PAUSE).await;
+        }
+    }
+
+    /// Waits until a region says that it orders a session which is moving to `home`, or on from there, and returns
+    /// that region.
+    ///
+    /// # Errors
+    /// No region says so before `deadline`.
+    pub(crate) async fn wait_for_arrival(
+        &self,
+        held: &Shard,
+        mut home: RegionId,
+        key: &Key,
+        deadline: Instant,
+    ) -> Result<RegionId, WriteError> {
+        loop {
+            let travelled = held.group.machine().record(key).map_or(0, |record| record.version.home_epoch);
+            let region = self.target(held, home, key)?;
+            match self.said(held, region, key).await {
+                HomeClaim::Mine => {
+                    self.in_transit.note(key, travelled);
+                    return Ok(region);
+                }
+                HomeClaim::Of(other) => home = other,
+                HomeClaim::Nothing => {}
+            }
+            if Instant::now() >= deadline {
+                return Err(WriteError::HomeAway(home));
+            }
+            sleep(ASK_PAUSE).await;
+        }
+    }
+
+    async fn said(&self, held: &Shard, region: RegionId, key: &Key) -> HomeClaim {
+        if region == self.here {
+            let sessions = held.group.machine();
+            return match sessions.record(key) {
+                Some(record) if sessions.audit(|state| state.orders(key, &record)) => HomeClaim::Mine,
+                Some(record) => HomeClaim::Of(record.home),
+                None => HomeClaim::Nothing,
+            };
+        }
+        match self.regions.read(region, key.clone(), Projection::Summary).await {
+            Ok(Answer::Seen { token: Some(_), .. } | Answer::Withheld(_)) => HomeClaim::Mine,
+            Ok(Answer::Elsewhere(other) | Answer::EndedElsewhere(other)) => HomeClaim::Of(other),
+            Ok(_) | Err(_) => HomeClaim::Nothing,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sojourn_core::NamespaceId;
+
+    #[test]
+    fn arrivals_are_known_until_the_next_journey_and_bounded() {
+        let key = |number: usize| Key::new(NamespaceId(0), &number.to_be_bytes()).expect("a key");
+        let arrivals = InTransit::default();
+        arrivals.note(&key(0), 1);
+        assert!(arrivals.has(&key(0), 1) && !arrivals.has(&key(0), 2) && !arrivals.has(&key(1), 1));
+        (1..=ARRIVALS_MAX).for_each(|number| arrivals.note(&key(number), 1));
+        assert!(!arrivals.has(&key(0), 1) && arrivals.has(&key(ARRIVALS_MAX), 1));
+        assert!(arrivals.seen.lock().len() <= ARRIVALS_MAX);
+    }
+}

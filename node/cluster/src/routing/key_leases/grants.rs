@@ -1,0 +1,156 @@
+//! Grants leases to other regions, and recalls them before this region shows or acknowledges a newer version.
+
+use super::consistency;
+use crate::{
+    routing::{SessionRouter, waits::WaitReason},
+    shards::Shard,
+};
+use futures::future::join_all;
+use sojourn_consensus::shard::WriteError;
+use sojourn_core::{
+    Answer, Key, Life, Query, Record, RegionId, Stamp,
+    key_leases::{Intent, Recall, is_absent, version_of},
+    policy::Consistency,
+};
+use std::{collections::BTreeSet, time::Duration};
+use tokio::time::{sleep, timeout};
+
+/// The pause before a recall that failed is sent again.
+const RECALL_PAUSE: Duration = Duration::from_millis(50);
+
+/// What a query has done to the leases.
+pub(crate) enum LeaseReply {
+    /// Nothing. It is answered as any other.
+    None,
+    /// A read lease is granted. The session is read next.
+    Granted,
+    /// It needs no read. This is its answer.
+    Complete(Answer),
+}
+
+impl LeaseReply {
+    /// The answer for the region that asked.
+    pub fn with(self, answer: Answer) -> Answer {
+        match (self, answer) {
+            (Self::Granted, Answer::Seen { view, token: token @ Some(_), .. }) => {
+                Answer::Leased { view, token, rivals: BTreeSet::new() }
+            }
+            (_, answer) => answer,
+        }
+    }
+}
+
+impl SessionRouter {
+    /// Grants or gives up a lease, if the query asks for that. The caller has confirmed that this node leads the shard.
+    pub(crate) fn serve_lease(&self, held: &Shard, now: Stamp, query: &Query) -> Result<LeaseReply, WriteError> {
+        match query {
+            Query::GetLeased { key, by, intent, .. } if self.reserves(key) => {
+                self.grant(held, now, key, (*by, *intent))
+            }
+            Query::Recall { key } => self.with_leases(held, |table, state, _| {
+                table.release(key.as_ref());
+                LeaseReply::Complete(match key.as_ref().map(Key::slot).filter(|slot| !state.serves(*slot)) {
+                    Some(slot) => Answer::SlotMoved { to: state.served_by(slot) },
+                    None => Answer::Record(None),
+                })
+            }),
+            _other => Ok(LeaseReply::None),
+        }
+    }
+
+    fn grant(
+        &self,
+        held: &Shard,
+        now: Stamp,
+        key: &Key,
+        (to, intent): (RegionId, Intent),
+    ) -> Result<LeaseReply, WriteError> {
+        let leases_reads = self.consistency(key) == Consistency::Strong;
+        self.with_leases(held, |table, state, now_ms| {
+            if !state.serves(key.slot()) {
+                return LeaseReply::Complete(Answer::SlotMoved { to: state.served_by(key.slot()) });
+            }
+            // The primary of an ended session is asked too, and knows better.
+            let has_ended_elsewhere = |record: &Record| {
+                let has_ended = record.life != Life::Live || record.absolute_deadline <= now;
+                has_ended && !state.is_primary_of(key, record) && !state.is_tombstone_in_transit(key)
+            };
+            let record = state.record(key).map(|record| &**record).filter(|record| !has_ended_elsewhere(record));
+            match record.filter(|record| !is_absent(Some(record), now)) {
+                Some(record) => {
+                    let is_replicated = state.orders(key, record) && state.residency().may_hold(to, key, record);
+                    let is_granted =
+                        leases_reads && is_replicated && table.grant(key, to, Some(version_of(record)), intent, now_ms);
+                    if is_granted { LeaseReply::Granted } else { LeaseReply::None }
+                }
+                None => {
+                    let rivals = table.rivals(key, now_ms);
+                    if !table.grant(key, to, None, intent, now_ms) {
+                        return LeaseReply::None;
+                    }
+                    LeaseReply::Complete(Answer::Leased { view: None, token: None, rivals })
+                }
+            }
+        })
+    }
+
+    /// Waits until no other region can answer with an older version of these sessions than this one has. Call it after reading or
+    /// writing them, before the answer leaves. If that goes to another region, the `caller` sees to its own leases.
+    ///
+    /// # Errors
+    /// This node does not lead the shard.
+    pub(crate) async fn recall_outdated<'a>(
+        &self,
+        held: &Shard,
+        keys: impl IntoIterator<Item = &'a Key>,
+        caller: Option<RegionId>,
+    ) -> Result<(), WriteError> {
+        let recalls = {
+            let region = self.agreed.machine().now();
+            let mut keys = keys.into_iter().filter(|key| consistency(&region, key) == Consistency::Strong).peekable();
+            if keys.peek().is_none() {
+                return Ok(());
+            }
+            self.with_leases(held, |table, state, now_ms| {
+                let mut recalls = BTreeSet::from_iter(table.inherited(None, now_ms));
+                for (key, record) in keys.filter_map(|key| Some((key, state.record(key)?))) {
+                    recalls.extend(table.outdated(key, (record.home, version_of(record)), caller, now_ms));
+                }
+                recalls
+            })?
+        };
+        if !recalls.is_empty() {
+            Box::pin(self.recall(held, recalls)).await;
+        }
+        Ok(())
+    }
+
+    /// Waits until each lease is given up or has ended.
+    pub(super) async fn recall(&self, held: &Shard, recalls: BTreeSet<Recall>) {
+        if !recalls.is_empty() {
+            self.waits.count(WaitReason::Recall);
+        }
+        join_all(recalls.iter().map(|recall| self.recall_one(held, recall))).await;
+    }
+
+    async fn recall_one(&self, held: &Shard, recall: &Recall) {
+        let leases = self.shard_leases(held);
+        let _alone = match leases.recalling_all.get(&recall.region).filter(|_| recall.key.is_none()) {
+            Some(turn) => Some(turn.lock().await),
+            None => None,
+        };
+        loop {
+            // Timers may run at another rate than the clock of the leases, so only that clock ends the wait.
+            let now_ms = self.leases.now_ms();
+            if !leases.table.lock().is_outstanding(recall, now_ms) {
+                return;
+            }
+            let left = Duration::from_millis(recall.until_ms - now_ms);
+            match timeout(left, self.regions.recall(recall.region, recall.key.clone())).await {
+                Ok(Ok(())) => leases.table.lock().recalled(recall),
+                Ok(Err(_)) => sleep(RECALL_PAUSE.min(left)).await,
+                Err(_ended) => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! Carries out the lease protocol of `strong` and `bounded` namespaces. [`sojourn_core::key_leases`] has its rules; this module has the IO.
+//!
+//! - `grants`: answers other regions' requests, and recalls their leases.
+//! - `reads`: obtains and renews this region's leases.
+//! - `creation`: reserves keys before writes that may create them.
+
+mod creation;
+mod grants;
+mod reads;
+
+pub(crate) use grants::LeaseReply;
+pub(super) use reads::take_lease;
+
+use super::SessionRouter;
+use crate::shards::{Shard, ShardLeases};
+use parking_lot::Mutex;
+use sojourn_consensus::shard::WriteError;
+use sojourn_core::{
+    Key, State,
+    key_leases::{KeyLeases, LEASE_MS, Tenure},
+    policy::Consistency,
+    region::RegionState,
+};
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
+
+/// The format since which regions grant each other leases on keys.
+const KEY_LEASES_SINCE: u8 = 12;
+
+impl SessionRouter {
+    pub(crate) fn consistency(&self, key: &Key) -> Consistency {
+        consistency(&self.agreed.machine().now(), key)
+    }
+
+    /// Whether absence leases decide which region may create a key.
+    pub(crate) fn reserves(&self, key: &Key) -> bool {
+        self.reserves_by(&self.agreed.machine().now(), key)
+    }
+
+    fn reserves_by(&self, region: &RegionState, key: &Key) -> bool {
+        let namespace = region.namespaces.get(&key.namespace());
+        self.written.now() >= KEY_LEASES_SINCE && namespace.is_some_and(|namespace| namespace.policy.reserves_keys())
+    }
+
+    /// Periodic work. Noticing a leader change early means that its leases have usually ended before a request has to wait for them.
+    pub(crate) fn tend_leases(&self, held: &Shard) {
+        let _not_leading = self.with_leases(held, |_, _, _| ());
+        let (leases, now_ms) = (self.shard_leases(held), self.leases.now_ms());
+        if now_ms >= leases.pruned_ms.load(Ordering::Relaxed) + LEASE_MS / 2 {
+            leases.pruned_ms.store(now_ms, Ordering::Relaxed);
+            leases.table.lock().prune(now_ms);
+        }
+    }
+
+    /// Passes the table to `work`, with the shard's state and the time.
+    ///
+    /// # Errors
+    /// This node does not lead the shard.
+    pub(super) fn with_leases<T>(
+        &self,
+        held: &Shard,
+        work: impl FnOnce(&mut KeyLeases, &State, u64) -> T,
+    ) -> Result<T, WriteError> {
+        let mut table = self.shard_leases(held).table.lock();
+        let term = held.group.leading_term().ok_or(WriteError::NotLeader)?;
+        let sessions = held.group.machine();
+        Ok(sessions.audit(|state| {
+            let now_ms = self.leases.now_ms();
+            table.observe(Tenure { term, slots_changed: sessions.turned() }, state.rights(), now_ms);
+            work(&mut table, state, now_ms)
+        }))
+    }
+
+    fn shard_leases<'a>(&self, held: &'a Shard) -> &'a ShardLeases {
+        held.key_leases.get_or_init(|| {
+            let others = self.regions.regions();
+            ShardLeases {
+                table: Arc::new(Mutex::new(KeyLeases::new(self.here, others.iter().copied().collect(), self.plants))),
+                recalling_all: others.into_iter().map(|region| (region, tokio::sync::Mutex::new(()))).collect(),
+                pruned_ms: AtomicU64::new(0),
+            }
+        })
+    }
+}
+
+/// The consistency of a key's namespace.
+pub(super) fn consistency(region: &RegionState, key: &Key) -> Consistency {
+    region
+        .namespaces
+        .get(&key.namespace())
+        .map(|namespace| namespace.policy.effective_consistency())
+        .unwrap_or_default()
+}
