@@ -1,5 +1,6 @@
 //! Writes log lines to standard error.
 
+use super::moved_modules::with_moved_modules;
 use std::{io::IsTerminal, sync::OnceLock};
 use tracing_subscriber::{
     EnvFilter, Registry,
@@ -52,7 +53,7 @@ const MODULES: [&str; 12] =
 fn filter(levels: &str) -> Result<EnvFilter, ParseError> {
     let usual = if MODULES.contains(&levels) || misspelled_level(levels).is_some() { "info," } else { "" };
     // Later directives override earlier ones, so the user can still set a level for openraft.
-    EnvFilter::try_new(format!("{QUIET},{usual}{}", with_present_names(levels)))
+    EnvFilter::try_new(format!("{QUIET},{usual}{}", with_moved_modules(&with_present_names(levels))))
 }
 
 /// Initialises logging. Must be called only once per process.

@@ -1,6 +1,7 @@
 //! Logs, traces, and notifications to the service manager.
 
 mod logs;
+mod moved_modules;
 pub mod notify;
 mod otlp;
 mod traces;
