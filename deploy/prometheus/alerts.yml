@@ -131,6 +131,12 @@ groups:
         annotations:
           summary: "{{ $labels.about }} is low on memory"
           runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/memory.md
+      - alert: SojournControllerUnhealthy
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="controller"})
+        for: 5m
+        annotations:
+          summary: "the {{ $labels.about }} keeps failing or is stuck"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/controllers.md
       - alert: SojournClockWrong
         expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="clock_off"})
         for: 1m

@@ -35,6 +35,7 @@ kinds! {
     REBUILT: "rebuilt", "corruption", "SojournNodeRebuilt", "0s", "@ has replaced corrupt files from its peers";
     MEMORY_FULL: "memory_full", "memory", "SojournMemoryFull", "0s", "@ is out of memory for new sessions";
     MEMORY_LOW: "memory_low", "memory", "SojournMemoryLow", "5m", "@ is low on memory";
+    CONTROLLER: "controller", "controllers", "SojournControllerUnhealthy", "5m", "the @ keeps failing or is stuck";
     CLOCK_OFF: "clock_off", "clocks", "SojournClockWrong", "1m", "clock skew on @";
     CERTIFICATE: "certificate", "certificates", "SojournCertificateEnds", "5m", "a certificate expires soon or has expired: @";
     LAG: "lag", "lag", "SojournCopiesOld", "1m", "high replication lag for the sessions of @";

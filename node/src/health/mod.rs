@@ -7,6 +7,7 @@ mod areas;
 mod backups;
 mod certificates;
 mod clocks;
+mod controllers;
 mod disks;
 mod floods;
 #[cfg(test)]

@@ -8,11 +8,12 @@ macro_rules! pages {
 }
 
 /// The URL path and the text of each page.
-pub const PAGES: [(&str, &str); 32] = pages![
+pub const PAGES: [(&str, &str); 33] = pages![
     "runbooks/README.md",
     "runbooks/areas.md",
     "runbooks/certificates.md",
     "runbooks/clocks.md",
+    "runbooks/controllers.md",
     "runbooks/corruption.md",
     "runbooks/deleted.md",
     "runbooks/disks.md",

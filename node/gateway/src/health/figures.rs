@@ -17,8 +17,9 @@ pub struct Figure {
 pub struct Figures(Vec<Figure>);
 
 /// The figures that the judge reads, and so those that nodes tell each other.
-const JUDGED: [&str; 12] = [
+const JUDGED: [&str; 13] = [
     "sojourn_certificate_expires_seconds",
+    "sojourn_controller_unhealthy_seconds",
     "sojourn_data_directory",
     "sojourn_disk_bytes",
     "sojourn_disk_free_bytes",
