@@ -5,8 +5,8 @@ mod transport;
 use super::profile::{Access, HEADING, WhoArgs};
 use anyhow::{Context, anyhow, bail};
 use futures::future::{BoxFuture, FutureExt};
+use hyper::StatusCode;
 use parking_lot::Mutex;
-use reqwest::StatusCode;
 use serde::de::DeserializeOwned;
 use sojourn_admin::{
     Call, EncodedCall, PlainText,

@@ -45,11 +45,6 @@ impl<T> Call<T> {
         };
         self.and_then(|call| {
             let target = call.target.replace("{name}", &name.bytes().map(escape).collect::<String>());
-            // URL parsers resolve these even when escaped, so the request would reach another operation.
-            if matches!(name, "." | "..") {
-                let fix = format!("send {} {target} with `curl --path-as-is`", call.method);
-                return Err(io::Error::other(format!("the name {name:?} cannot be used in a URL: {fix}")));
-            }
             Ok(EncodedCall { target, ..call })
         })
     }
@@ -77,7 +72,7 @@ mod tests {
         let target = |name| operations::get_namespace(name).encoded().map(|call| call.target);
         assert_eq!(target("shop-1").unwrap(), "/v1/namespaces/shop-1");
         assert_eq!(target("../x?y").unwrap(), "/v1/namespaces/%2E%2E%2Fx%3Fy");
-        assert!(target(".").is_err() && target("..").is_err());
+        assert_eq!(target("..").unwrap(), "/v1/namespaces/%2E%2E");
     }
 
     #[test]

@@ -1,10 +1,18 @@
 //! Sends one request to one node, and classifies its failure.
+//!
+//! reqwest cannot be used: it resolves the path segments `.` and `..` even when escaped, and both are valid user names.
 
 use super::{PORT, with_port};
-use crate::{address::host, cli::profile::Access};
+use crate::cli::profile::Access;
 use anyhow::anyhow;
 use bytes::Bytes;
-use reqwest::{StatusCode, header, redirect, retry};
+use http_body_util::{BodyExt, Full};
+use hyper::{Request, StatusCode, Uri, header};
+use hyper_rustls::HttpsConnector;
+use hyper_util::{
+    client::legacy::{self, connect::HttpConnector},
+    rt::TokioExecutor,
+};
 use sojourn_admin::EncodedCall;
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
@@ -12,6 +20,10 @@ use std::{
 };
 use tokio::{net::lookup_host, time::timeout};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+use tower::{
+    ServiceExt,
+    timeout::{Timeout, error::Elapsed},
+};
 
 /// How long to wait for a connection. With TLS, the handshake adds as much again.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -43,33 +55,37 @@ pub async fn send(access: &Access, node: &str, call: &EncodedCall) -> Result<Rep
     let (scheme, connect_timeout, tls) = if is_secure {
         ("https", 2 * CONNECT_TIMEOUT, access.tls().map_err(Failure::Fatal)?.clone())
     } else {
-        // Without a configuration, reqwest would load the system's CA certificates.
         let unused = ClientConfig::builder().with_root_certificates(RootCertStore::empty());
         ("http", CONNECT_TIMEOUT, unused.with_no_client_auth())
     };
+    let uri =
+        Uri::try_from(format!("{scheme}://{node}{}", call.target)).map_err(|error| Failure::Fatal(error.into()))?;
     let exchange = async |source: Option<IpAddr>| {
-        // Credentials and session ids go to the named node only, and at most once.
-        let client = reqwest::Client::builder().no_proxy().redirect(redirect::Policy::none()).retry(retry::never());
-        let client = client.http1_only().tls_backend_preconfigured(tls.clone());
-        let client = client.connect_timeout(connect_timeout).timeout(ANSWER_TIMEOUT);
-        let client = client.resolve_to_addrs(host(&node), &addresses).local_address(source).build()?;
-        let mut request = client.request(call.method.clone(), format!("{scheme}://{node}{}", call.target));
+        let mut tcp = HttpConnector::new();
+        tcp.enforce_http(false);
+        tcp.set_local_address(source);
+        let connector = Timeout::new(HttpsConnector::from((tcp, tls.clone())), connect_timeout).map_future(Box::pin);
+        let client = legacy::Client::builder(TokioExecutor::new()).retry_canceled_requests(false).build(connector);
+        let mut request = Request::builder().method(&call.method).uri(&uri);
         request = request.header(header::HOST, if source.is_some() { "localhost" } else { &node });
         if let Some(authorization) = access.authorization.as_ref().filter(|_| call.is_authenticated) {
             request = request.header(header::AUTHORIZATION, authorization);
         }
-        if let Some(body) = &call.body {
-            request = request.header(header::CONTENT_TYPE, "application/json").body(body.clone());
+        if call.body.is_some() {
+            request = request.header(header::CONTENT_TYPE, "application/json");
         }
-        let response = request.send().await?;
-        Ok::<_, reqwest::Error>(Reply { node: node.clone(), status: response.status(), bytes: response.bytes().await? })
+        let response = client.request(request.body(Full::new(call.body.clone().unwrap_or_default()))?).await?;
+        anyhow::Ok(Reply { node: node.clone(), status: response.status(), bytes: response.collect().await?.to_bytes() })
+    };
+    let attempt = async |source| match timeout(ANSWER_TIMEOUT, exchange(source)).await {
+        Ok(reply) => reply.map_err(|error| classify(&error, &node, connect_timeout)),
+        Err(late) => Err(Failure::Fatal(anyhow!("node {node} did not answer within {ANSWER_TIMEOUT:?}: {late}"))),
     };
     let source = addresses.first().filter(|_| access.authorization.is_none()).and_then(loopback_source);
-    let reply = match exchange(source).await {
-        Err(error) if source.is_some() && error.is_connect() && !error.is_timeout() => exchange(None).await,
+    match attempt(source).await {
+        Err(Failure::Connect(_)) if source.is_some() => attempt(None).await,
         reply => reply,
-    };
-    reply.map_err(|error| classify(&error, &node, connect_timeout))
+    }
 }
 
 /// The address to connect from if the node is on this machine but listens elsewhere: callers from the loopback need no login.
@@ -79,19 +95,19 @@ fn loopback_source(node: &SocketAddr) -> Option<IpAddr> {
     is_here.then(|| if node.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() })
 }
 
-fn classify(error: &reqwest::Error, node: &str, connect_timeout: Duration) -> Failure {
-    let causes = || anyhow::Chain::new(error);
+fn classify(error: &anyhow::Error, node: &str, connect_timeout: Duration) -> Failure {
+    let causes = || error.chain();
     let cause = causes().last().map(ToString::to_string).unwrap_or_default();
     // The libraries export no types for TCP errors, or for a peer that speaks first as a gRPC port does.
     let is_tcp = causes().any(|cause| cause.to_string().starts_with("tcp "));
     let is_not_http = cause.contains("received unexpected message")
         || causes().any(|cause| cause.downcast_ref().is_some_and(hyper::Error::is_parse));
-    Failure::Fatal(match (error.is_connect(), error.is_timeout()) {
+    let is_connect = error.downcast_ref().is_some_and(legacy::Error::is_connect);
+    Failure::Fatal(match (is_connect, causes().any(|cause| cause.is::<Elapsed>())) {
         (true, true) => return timed_out(connect_timeout),
         (true, false) if is_tcp => return Failure::Connect(cause),
         (true, false) => return Failure::Handshake(format!("TLS handshake with {node} failed: {cause}")),
-        (false, true) => anyhow!("node {node} did not answer within {ANSWER_TIMEOUT:?}: deadline has elapsed"),
-        _ if error.is_builder() => anyhow!(cause),
+        _ if error.is::<hyper::http::Error>() => anyhow!(cause),
         _ if is_not_http => anyhow!("{node} does not speak HTTP: use the node's HTTP port ({PORT} by default)"),
         _ => anyhow!(cause)
             .context(format!("the connection to node {node} was lost; the request may or may not have been executed")),

@@ -171,5 +171,6 @@ pub fn status(nodes: &[NodeLine]) -> String {
 /// A path relative to the current directory, if it is inside.
 pub fn shown(path: &Path) -> String {
     let here = std::env::current_dir().unwrap_or_default();
-    path.strip_prefix(here).unwrap_or(path).display().to_string()
+    let relative = path.strip_prefix(here).ok().filter(|relative| !relative.as_os_str().is_empty());
+    relative.unwrap_or(path).display().to_string()
 }
