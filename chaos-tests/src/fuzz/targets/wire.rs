@@ -7,7 +7,6 @@ use sojourn_cluster::{
         bulk::{BulkOperation, BulkOutcome},
         moving::{MovingAnswer, MovingRequest},
     },
-    failover::unsettled_pages::CopiedUpTo,
     metadata::upgrade::RegionFormats,
     pipeline::shard_report::ShardReport,
     rpc::{
@@ -30,6 +29,7 @@ use sojourn_consensus::raft::{GroupFigures, NotTransferred};
 use sojourn_core::{
     Answer, Command, Op, Outcome, Query, Record, Refusal, ShardId,
     control::{Acting, ControlCommand, ControlOutcome, ControlState, Grant},
+    duties::CopiedUpTo,
     node_count::Advice,
     query::Cursor,
     region::{RegionCommand, RegionOutcome, RegionState},
@@ -93,8 +93,8 @@ const FORMS: &[Form] = forms![
     BulkOperation,
     WireResult<BulkOutcome>,
     WireResult<Vec<Outcome>>,
-    messages::Question,
-    messages::Answer,
+    control::Question,
+    control::Answer,
     JoinQuestion,
     JoinAnswer,
     Vec<MovingRequest>,
