@@ -50,6 +50,9 @@ pub(crate) fn is_known_to_all(reports: &Reports, epoch: u64) -> bool {
     reports.values().all(|report| report.as_ref().is_ok_and(|report| report.epoch >= epoch))
 }
 
+/// What the migration's controllers report. The old store's own error may quote a session id, which metrics must not show.
+pub(crate) const STEP_FAILED: &str = "a migration step failed; see `sojourn migrate status`";
+
 /// Takes the steps that are due.
 pub(crate) struct MigrationDriver {
     mover: Weak<SessionMover>,
@@ -87,7 +90,7 @@ impl Controller for MigrationDriver {
                 tracing::debug!(%error, namespace = namespace.name, "migration step failed; will retry");
                 mover.note_trouble(namespace.id, &error).await;
                 tokio::time::sleep(RETRY_PAUSE).await;
-                result = Err(error.into());
+                result = Err(STEP_FAILED.into());
             }
         }
         result
@@ -119,7 +122,7 @@ impl Controller for MigrationRenames {
         let migrates = is_migrating(&mover);
         if migrates || self.may_have_some {
             self.may_have_some = true;
-            self.may_have_some = self.resumer.pass(&mover.pipeline).await? || migrates;
+            self.may_have_some = self.resumer.pass(&mover.pipeline).await.map_err(|_| STEP_FAILED)? || migrates;
         }
         Ok(Next::Scheduled)
     }

@@ -4,6 +4,7 @@ use crate::{
     answering::{Own, check_taken, copy_rules},
     conversion,
     dispatch::Compared,
+    driver::STEP_FAILED,
     locating::source_of,
     mover::{Served, SessionMover, away},
     other_stores::Claim,
@@ -353,8 +354,9 @@ impl Controller for WriteBack {
 
     async fn step(&mut self) -> StepResult {
         let Some(mover) = self.mover.upgrade() else { return Ok(Next::Done) };
-        mover.follow_up_all(false).await.inspect_err(|error| {
+        mover.follow_up_all(false).await.map_err(|error| {
             tracing::debug!(%error, "failed to write pending sessions to the old store; will retry");
+            STEP_FAILED
         })?;
         Ok(Next::Scheduled)
     }

@@ -2,6 +2,7 @@
 
 use crate::{
     conversion::has_same_contents,
+    driver::STEP_FAILED,
     mover::{Served, SessionMover, away},
     reconciling::WRITES_AT_ONCE,
 };
@@ -39,7 +40,7 @@ impl Controller for StoreFailover {
         for error in join_all(served.iter().map(|it| mover.follow_server(it))).await.into_iter().filter_map(Result::err)
         {
             tracing::debug!(%error, "cannot check the old store for a failover; will retry");
-            result = Err(error.into());
+            result = Err(STEP_FAILED.into());
         }
         result
     }
