@@ -129,7 +129,9 @@ impl Hands {
 
     /// Whether what a shard ordered with this stamp may be missing where others began to act after it.
     pub fn is_cut(&self, by: &By) -> bool {
-        let next = self.openings.iter().find(|opening| opening.home == by.home && opening.epoch > by.epoch);
+        let mut later = self.openings.iter().filter(|opening| opening.home == by.home && opening.epoch > by.epoch);
+        // A failover that ends with the same primary copies nothing, so the next one can still lose the write.
+        let next = later.find(|opening| opening.may_lack(by) || opening.acting != [by.region].into());
         next.is_some_and(|opening| opening.may_lack(by)) || self.given_up_after(by).is_some()
     }
 
@@ -295,5 +297,31 @@ fn name(cause: Cause) -> &'static str {
         Cause::Operator { force: false } => "fences by a person",
         Cause::Operator { force: true } => "fences by a person who gives up a region",
         Cause::Failback => "failbacks",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_is_safe_only_once_another_region_has_taken_it_over() {
+        let ([na, eu, apac], at) = ([0, 1, 2].map(RegionId), Duration::ZERO);
+        let opening = |epoch, primary, answered| Opening {
+            home: na,
+            epoch,
+            at,
+            acting: [primary].into(),
+            former: [na].into(),
+            answered: [answered].into(),
+            cut: BTreeMap::new(),
+            stays: false,
+            is_given_up: false,
+        };
+        let write = By { region: na, shard: ShardId(0), home: na, epoch: 2, stamp: 1, index: 1, at };
+        let is_cut = |first| {
+            Hands { openings: vec![opening(3, first, na), opening(4, apac, eu)], ..Hands::default() }.is_cut(&write)
+        };
+        assert_eq!([na, eu].map(is_cut), [true, false]);
     }
 }
