@@ -74,9 +74,7 @@ fn allowance(scenario: &Scenario, request: &Request, exposure: Exposure, outage:
     match (scenario.fault, scenario.fault.failover_within()) {
         // Replicas and read leases grow too old on the way, so what they answer otherwise is forwarded.
         (Fault::DelayJump, _) => {
-            let uses_replicas =
-                matches!(request.operation, Operation::RepeatedRead | Operation::Login | Operation::Lookup);
-            Allowance { round_trips: uses_replicas.into(), ..Allowance::default() }
+            Allowance { round_trips: request.may_use_replicas(scenario).into(), ..Allowance::default() }
         }
         _ if exposure == Exposure::Unrelated => Allowance::default(),
         (Fault::NodeKilled | Fault::NodeFrozen, _) if request.node == scenario.victim => ANYTHING,

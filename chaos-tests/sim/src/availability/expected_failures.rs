@@ -77,14 +77,14 @@ pub const ALL: &[ExpectedFailure] = &[
         matches: |run, symptom| {
             let Scenario { fault, victim, control_leader, .. } = run.scenario;
             let is_electing = fault.is_of_one_node() && victim == control_leader;
-            is_electing && run.began_within(30) && is_of_expired_lease(symptom)
+            is_electing && run.began_within(30) && is_of_expired_lease(run, symptom)
         },
     },
     // The control group's timeouts follow the round trip too slowly, so it has no leader and all leases end.
     ExpectedFailure {
         name: "delay-jump-stops-all-regions",
         fault: Fault::DelayJump,
-        matches: |run, symptom| run.has(Fault::DelayJump) && is_of_expired_lease(symptom),
+        matches: |run, symptom| run.has(Fault::DelayJump) && is_of_expired_lease(run, symptom),
     },
     // A probe that is late makes its link count as cut, and frames wait for the search for a relay.
     ExpectedFailure {
@@ -92,7 +92,9 @@ pub const ALL: &[ExpectedFailure] = &[
         fault: Fault::DelayJump,
         matches: |run, symptom| {
             let Unserved(request, _) = symptom else { return false };
-            run.has(Fault::DelayJump) && run.began_within(5) && run.is_late_by(request, 1)
+            run.has(Fault::DelayJump)
+                && run.began_within(5)
+                && run.is_late_by(request, request.round_trips(run.scenario).max(1))
         },
     },
     // Callers wait 2 s for it, until they have learned of the new leaders.
@@ -186,7 +188,7 @@ pub const ALL: &[ExpectedFailure] = &[
         fault: Fault::ShorterLease,
         matches: |run, symptom| {
             let is_electing = run.scenario.victim.region == run.scenario.control_leader.region && run.began_within(10);
-            run.has(Fault::ShorterLease) && is_electing && is_of_expired_lease(symptom)
+            run.has(Fault::ShorterLease) && is_electing && is_of_expired_lease(run, symptom)
         },
     },
     ExpectedFailure {
@@ -260,14 +262,15 @@ pub const ALL: &[ExpectedFailure] = &[
     },
 ];
 
-fn is_of_expired_lease(symptom: Symptom<'_>) -> bool {
+fn is_of_expired_lease(run: &Context<'_>, symptom: Symptom<'_>) -> bool {
     let Unserved(request, _) = symptom else { return false };
     match (request.operation, request.home) {
         // These get the same error in a healthy cluster, and have their own entries.
         (Operation::Lock | Operation::Move, Home::Anywhere) => false,
         // An operator's move waits for the lease.
         (Operation::Move, Home::In(_)) => true,
-        _ => request.failed_with("no primary"),
+        // A region without a lease does not vouch for its stream, so replicas grow too old to answer.
+        _ => request.failed_with("no primary") || request.may_use_replicas(run.scenario) && run.is_late_by(request, 1),
     }
 }
 

@@ -104,6 +104,12 @@ impl Request {
         }
     }
 
+    /// Whether fresh replicas or read leases save it a round trip.
+    pub fn may_use_replicas(&self, scenario: &Scenario) -> bool {
+        matches!(self.operation, Operation::RepeatedRead | Operation::Login | Operation::Lookup)
+            || self.operation == Operation::Create && scenario.consistency == Local
+    }
+
     pub fn exposure(&self, scenario: &Scenario) -> Exposure {
         let victim = scenario.victim.region;
         if self.node.region == victim {
