@@ -10,7 +10,7 @@ use super::{
     table::Table,
 };
 use crate::StoreError;
-use mongodb::bson::DateTime;
+use chrono::DateTime;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
@@ -85,7 +85,7 @@ fn cookie_end(session: &[u8]) -> Option<i64> {
         expires: String,
     }
     let Session { cookie } = serde_json::from_slice(session).ok()?;
-    Some(DateTime::parse_rfc3339_str(cookie.expires).ok()?.timestamp_millis())
+    Some(DateTime::parse_from_rfc3339(&cookie.expires).ok()?.timestamp_millis())
 }
 
 /// The whole number of quarters that most differences are. Using a session moves its row's end by any time, and not its
