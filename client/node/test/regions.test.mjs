@@ -6,11 +6,17 @@ import { startSite } from "./sites.mjs";
 const cluster = await startCluster(["na", "eu", "apac"], 1);
 after(cluster.stop);
 await cluster.admin("namespace create relaxed --db 1 --consistency local");
+await until("all regions to hold leases", async () => (await cluster.admin("region status")).match(/serving.* yes /g)?.length === 3);
 
 test("logins, page views and saves at home wait for no other region", async (t) => {
   const store = openStore(t, cluster.urls());
-  // A new shard leader first recalls the leases that it may have inherited.
-  await Promise.all(Array.from({ length: 64 }, () => create(store)));
+  // After bootstrap, each shard recalls the leases that it may have inherited, and looks up new ids until its streams have started.
+  const warmUp = await startSite(t, "express", store);
+  await until("all shards to finish starting", async () => {
+    const before = await cluster.regionWaits();
+    await Promise.all(Array.from({ length: 64 }, () => warmUp.login("bob")));
+    return (await cluster.regionWaits()) === before;
+  });
   for (const framework of ["express", "degradable", "fastify"]) {
     const site = await startSite(t, framework, store);
     const before = await cluster.regionWaits();
@@ -52,7 +58,6 @@ test("a frozen region's users wait for the failover, and others do not wait for 
   const travellers = await Promise.all(Array.from({ length: 16 }, () => create(eu, { user: "bob" })));
   // A logout returns once another region has it, and with it the earlier writes of its shard.
   await Promise.all(travellers.map(async (id) => (await eu.set(`{sess:${id}}`, {}), eu.destroy(`{sess:${id}}`))));
-  await until("all regions to hold leases", async () => (await cluster.admin("region status")).match(/serving.* yes /g)?.length === 3);
   await cluster.dev("stop eu");
   const waiting = travellers.map((id) => update(na, id, { moved: true }));
   const atHome = update(na, home, { views: 1 }).then(() => "home");
