@@ -3,7 +3,7 @@
 
 /// Which bugs are planted; none by default. A program that is built without the feature `planted-bugs` has no code for any.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct PlantedBugs(u64);
+pub struct PlantedBugs(u128);
 
 impl PlantedBugs {
     /// Whether this one is.

@@ -201,7 +201,8 @@ impl Entry {
             9 => Edition::Format9,
             10 => Edition::Format10,
             11 => Edition::Format11,
-            _ => Edition::Format12,
+            12 => Edition::Format12,
+            _ => Edition::Format13,
         }
     }
 }

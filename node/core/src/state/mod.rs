@@ -175,9 +175,11 @@ pub enum Edition {
     Format10,
     /// Those of format 11.
     Format11,
+    /// Those of format 12.
+    Format12,
     /// Those of this build.
     #[default]
-    Format12,
+    Format13,
 }
 
 /// How long tombstones are kept if [`Bug::TombstonesByWindow`] is planted, in ms.
