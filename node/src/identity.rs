@@ -7,7 +7,7 @@ use sojourn_admin::Endpoint;
 use sojourn_cluster::{
     backend::Backend,
     membership::{
-        founding::enter_as_founder,
+        bootstrap::enter_as_founder,
         identity::{DataDirectory, Expected, NodeIdentity},
         join::{self, NotJoinedYet},
     },

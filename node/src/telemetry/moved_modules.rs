@@ -9,7 +9,7 @@ const MOVED: &[(&str, &str)] = &[
     ("region::failover::unsettled_pages", "failover::unsettled_pages"),
     ("region::lifecycle", "node"),
     ("region::membership::clocks", "host::clocks"),
-    ("region::membership::founding", "membership::founding"),
+    ("region::membership::founding", "membership::bootstrap"),
     ("region::membership::identity", "membership::identity"),
     ("region::membership::join", "membership::join"),
     ("region::membership::leader_balance", "membership::leader_balance"),

@@ -1,8 +1,8 @@
 //! The members of a region, and which replicas and leaderships each of them has.
 
+pub mod bootstrap;
 mod delegation;
 pub(crate) mod discovery;
-pub mod founding;
 pub mod identity;
 pub mod join;
 pub(crate) mod leader_balance;

@@ -17,7 +17,7 @@ use crate::{
     },
     membership::{
         Membership,
-        founding::Bootstrap,
+        bootstrap::Bootstrap,
         load::LoadMonitor,
         members::Members,
         mint_keys::MintKeys,

@@ -26,7 +26,7 @@ use crate::{
     backend::Backend,
     host::NodeOptions,
     membership::{
-        founding::enter_as_founder,
+        bootstrap::enter_as_founder,
         identity::{DataDirectory, Expected, IdentityError, NodeIdentity},
         join::{self, JoinError, NotJoinedYet},
     },

@@ -10,6 +10,7 @@ mod apply_context;
 mod bulk;
 mod catch_up;
 mod cold_fields;
+mod conflict_log;
 pub mod cross_shard_rename;
 mod deadlines;
 mod deduplication;
@@ -20,7 +21,6 @@ mod edits;
 mod hashes;
 mod home_listing;
 mod index;
-mod journal;
 mod legacy;
 mod lifetimes;
 mod listings;
@@ -53,6 +53,7 @@ mod write_rights;
 
 pub use bulk::{Cleared, Clears, ENDED_PER_APPLY_MAX};
 pub use cold_fields::ColdSession;
+pub use conflict_log::{CONFLICT_MS, Conflict, JOURNAL, Side, journaled_namespace};
 pub use cross_shard_rename::{Arrival, Departure, Meanwhile, Moves};
 pub use deduplication::{
     ANSWER_LEAP_MS_MAX, ANSWER_MS_MAX, Answers, ON_THE_WAY_MS_MAX, REPEATED_MS_MAX, Remembered, SenderAnswers,
@@ -61,7 +62,6 @@ pub use dirty_records::{Change, Changes};
 pub use edits::Edited;
 pub use home_listing::HomePlace;
 pub use index::Usage;
-pub use journal::{CONFLICT_MS, Conflict, JOURNAL, Side, journaled_namespace};
 pub use lists::{list_of, list_place};
 pub use outbox::Outbox;
 pub use region_return::{ORPHANS_BYTES_PER_APPLY_MAX, ORPHANS_PER_APPLY_MAX};

@@ -12,7 +12,7 @@
 use super::{
     ENDED_PER_APPLY_MAX, Edition, Event, State,
     apply_context::ApplyContext,
-    journal::{Conflict, JOURNAL, Side},
+    conflict_log::{Conflict, JOURNAL, Side},
     streams::told_as,
 };
 use crate::{

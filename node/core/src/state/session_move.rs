@@ -13,7 +13,7 @@
 //! A region that has been failed over is no witness. It may return and take over before it has heard of the move. So a
 //! committed record is still reconciled like any other write for the old home region, which the shard notes in `given`.
 
-use super::{Conflict, Edition, Effect, Event, State, apply_context::ApplyContext, journal::Side};
+use super::{Conflict, Edition, Effect, Event, State, apply_context::ApplyContext, conflict_log::Side};
 use crate::{
     Bug,
     command::{Outcome, Refusal},

@@ -2,7 +2,7 @@
 
 use super::{
     Conflict, Edition, Event, HomeEpochs, JOURNAL, State, apply_context::ApplyContext, catch_up::LOOKS_MAX,
-    journal::Side,
+    conflict_log::Side,
 };
 use crate::{
     Bug,
