@@ -8,7 +8,7 @@
 use crate::{
     ids::{Key, Slot, Stamp},
     slot_set::SlotSet,
-    state::Effect,
+    state::{Effect, Event},
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -169,6 +169,22 @@ impl Feed {
         let begin = self.entries.partition_point(|(_, entry)| entry.index <= index);
         let effects = self.entries.range(begin..).flat_map(|(_, entry)| &entry.effects);
         Some(effects.map(|effect| effect.key.clone()).collect())
+    }
+
+    /// The index of the last entry after `index` that may have changed more of a session than its idle deadline, among those with a
+    /// stamp from `oldest` to `newest`.
+    pub fn last_change(&self, key: &Key, index: u64, (oldest, newest): (Stamp, Stamp)) -> Option<u64> {
+        let slot_arrival = self.turns.get(&key.slot()).copied().filter(|arrival| *arrival > index);
+        let end = self.entries.partition_point(|(_, entry)| entry.stamp <= newest);
+        for (_, entry) in self.entries.range(..end).rev() {
+            if entry.index <= index || entry.stamp < oldest {
+                return slot_arrival;
+            }
+            if entry.effects.iter().any(|effect| effect.key == *key && effect.event != Event::Touched) {
+                return Some(entry.index);
+            }
+        }
+        slot_arrival.max(Some(self.after).filter(|forgotten| *forgotten > index))
     }
 
     /// Clears the feed. The shard's state now corresponds to the entry at `index`, and the changes that led to it are

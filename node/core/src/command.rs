@@ -7,6 +7,7 @@ use crate::{
     ids::{Key, NEVER, Stamp},
     policy::Policy,
 };
+use std::collections::BTreeSet;
 
 pub use crate::{
     operations::{Contents, Op},
@@ -62,6 +63,22 @@ impl Command {
     pub fn push_keys<'a>(&'a self, keys: &mut Vec<&'a Key>) {
         keys.push(&self.key);
         self.op.push_keys(keys);
+    }
+
+    /// The keys that it names, each once, beginning with its own.
+    pub fn keys(&self) -> Vec<&Key> {
+        let (mut keys, mut seen) = (Vec::new(), BTreeSet::new());
+        self.push_keys(&mut keys);
+        if keys.len() > 1 {
+            keys.retain(|key| seen.insert(*key));
+        }
+        keys
+    }
+
+    /// Whether it creates its session whatever there was before.
+    pub fn replaces(&self) -> bool {
+        matches!(self.op, Op::Set { condition: Condition::Always, get: false, .. })
+            && !self.rules.of(self.key.id(), 0).refuse_after_destroy
     }
 }
 

@@ -105,6 +105,14 @@ operations! {
     } = Session, "patch", [FIELDS STORES];
     /// Extends the idle deadline of a live session by its idle timeout, without a new version. Answers `Written`.
     Touch = Session, "touch", [];
+    /// A touch that another region has answered from its replica. It does nothing if the session has got another timeout since.
+    /// Answers `Written`.
+    LateTouch {
+        /// The idle timeout that the replica had.
+        timeout_ms: u64,
+        /// How long ago that was.
+        age_ms: u64,
+    } = Session, "touch", [];
     /// Gives a live session a new id in the same shard, in one step. Answers `Count(1)`, or `Count(0)` if `replace`
     /// is false and a live session has the new id; [`Refusal::Missing`] if the old id has none.
     Rename {
@@ -406,6 +414,16 @@ operations! {
         /// The steps, all in this shard.
         steps: Vec<(Key, Op)>,
     } = Own, "exec", [];
+    /// Runs scripts in the primary of their keys, which logs what they change as an [`Op::Exec`] under this request's id. It is never
+    /// logged itself. Answers `Bytes`; `Nothing` if a watched version has changed; [`Refusal::Deferred`] if the sender has to run them.
+    Run {
+        /// As in [`Op::Exec`].
+        watched: Vec<(Key, Option<Version>)>,
+        /// The keys that the program may use.
+        keys: Vec<Key>,
+        /// Its protocol encodes and interprets it.
+        program: Box<[u8]>,
+    } = Own, "exec", [STORES];
     /// Logs an idle deadline that the leader has already confirmed to clients; proposed by leaders only. It creates
     /// no new version, and does nothing if the session was written or ended since. Answers `Count`.
     Extend {
@@ -584,7 +602,7 @@ operations! {
         /// The maximum number of sessions; never more than [`crate::state::ENDED_PER_APPLY_MAX`].
         count_max: u64,
     } = Own, "rights", [OF_SHARD NO_SESSION];
-    /// Leaves a tombstone under an id that is unknown here, because an area that does not answer may have its session. Answers
+    /// Leaves a tombstone under an id that is unknown here, because a region that does not answer may have its session. Answers
     /// `Done`.
     Bury = Own, "destroy", [];
     /// Records that every region has these tombstones and that no older copy of their sessions can arrive any more:
@@ -668,7 +686,7 @@ impl Op {
     /// What it has to do with contents, for whoever stores them in another form.
     pub fn contents(&mut self) -> Contents<'_> {
         match self {
-            Self::Set { value, .. } | Self::ListSet { element: value, .. } => {
+            Self::Set { value, .. } | Self::ListSet { element: value, .. } | Self::Run { program: value, .. } => {
                 Contents::Values(std::slice::from_mut(value))
             }
             Self::ListPush { elements, .. } => Contents::Values(elements),
@@ -703,6 +721,14 @@ impl Op {
         matches!(self, Self::Destroy | Self::GetDelete | Self::CompareDelete { .. })
     }
 
+    /// Whether it ends the session that it addresses at `now`, whatever that contains.
+    pub fn logs_out(&self, now: Stamp) -> bool {
+        match self {
+            Self::SetExpiry { expiry: Expiry::At { ms }, condition: ExpireCondition::Always } => *ms <= now,
+            op => matches!(op, Self::Destroy | Self::GetDelete),
+        }
+    }
+
     /// The home region to which it moves its key, if it does.
     pub fn destination(&self) -> Option<RegionId> {
         match self {
@@ -726,13 +752,13 @@ impl Op {
     pub fn may_span_keys(&self) -> bool {
         let has_second =
             matches!(self, Self::Rename { .. } | Self::Login { .. } | Self::Copy { .. } | Self::ListMove { .. });
-        has_second || matches!(self, Self::Exec { .. } | Self::Prepared { .. })
+        has_second || matches!(self, Self::Exec { .. } | Self::Run { .. } | Self::Prepared { .. })
     }
 
     /// The versions that must be unchanged for it to be applied.
     pub fn watched_mut(&mut self) -> &mut [(Key, Option<Version>)] {
         match self {
-            Self::Exec { watched, .. } | Self::Prepared { seen: watched, .. } => watched,
+            Self::Exec { watched, .. } | Self::Run { watched, .. } | Self::Prepared { seen: watched, .. } => watched,
             _unconditional => &mut [],
         }
     }
@@ -772,6 +798,7 @@ impl Op {
                     op.push_keys(keys);
                 }
             }
+            Self::Run { watched, keys: used, .. } => keys.extend(watched.iter().map(|(key, _)| key).chain(used)),
             _one => {}
         }
     }

@@ -171,6 +171,9 @@ pub enum Refusal {
         /// Its primary.
         region: RegionId,
     },
+    /// The request was not attempted in this way, and its sender has another. Clients never see this.
+    #[error("the request was deferred; retry it")]
+    Deferred,
     /// Another region sent only the changed fields of large sessions, and the replicas here lack earlier changes.
     #[error("the replicas of {} sessions lack earlier changes, and need the whole sessions", keys.len())]
     MissingBase {

@@ -135,6 +135,8 @@ pub enum Bug {
     CopiesGoAbroad,
     /// A write is acknowledged while another region has a read lease on the version before it.
     LeasesAreNotRecalled,
+    /// One write of a transaction is shown while another region has a read lease from before another of its writes.
+    TransactionsAreRecalledByKey,
     /// A new leader or primary assumes that its predecessor granted no leases on keys.
     LeasesAreNotInherited,
     /// A lease on a key is used although its recall arrived first.

@@ -255,6 +255,9 @@ pub struct Record {
 }
 
 impl Record {
+    /// The idle deadline of the tombstone that a rename leaves. The stored form of a record has no room for a flag.
+    pub(crate) const RENAMED: Stamp = 0;
+
     /// Whether its timeout is as short as that of a lock.
     pub fn is_brief(&self) -> bool {
         (1..=crate::policy::EXACT_LIFETIME_MS_MAX).contains(&self.idle_timeout_ms)

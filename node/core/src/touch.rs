@@ -39,7 +39,7 @@ const ROUNDING_MS_MAX: u64 = 1_000;
 /// Whether an operation may turn out to be only a touch. A quick check that needs no record.
 pub fn may_touch(op: &Op) -> bool {
     match op {
-        Op::Touch => true,
+        Op::Touch | Op::LateTouch { .. } => true,
         Op::GetExpire { expiry } => matches!(expiry, Expiry::After { .. } | Expiry::At { .. }),
         Op::SetExpiry { expiry, condition } => {
             let extends =
@@ -70,12 +70,15 @@ pub fn answer(
         let times = Times::after(now, rules, expiry, Some(record));
         (times.idle_timeout_ms.abs_diff(record.idle_timeout_ms) <= ROUNDING_MS_MAX).then_some(times.idle_deadline)
     };
+    let touched = |at| {
+        let deadline = Times::touched(at, rules, record).idle_deadline.max(known);
+        let Record { incarnation, version, absolute_deadline, .. } = *record;
+        (deadline, Outcome::Written { incarnation, version, deadline: deadline.min(absolute_deadline) })
+    };
     let (deadline, outcome) = match op {
-        Op::Touch => {
-            let deadline = Times::touched(now, rules, record).idle_deadline.max(known);
-            let Record { incarnation, version, absolute_deadline, .. } = *record;
-            let outcome = Outcome::Written { incarnation, version, deadline: deadline.min(absolute_deadline) };
-            (deadline, outcome)
+        Op::Touch => touched(now),
+        Op::LateTouch { timeout_ms, age_ms } if *timeout_ms == record.idle_timeout_ms => {
+            touched(now.saturating_sub(*age_ms))
         }
         Op::SetExpiry { expiry, condition } => {
             let deadline = rolled(*expiry).filter(|at| *condition != ExpireCondition::IfLater || *at > known)?;
@@ -93,7 +96,7 @@ pub fn answer(
     (extends && near).then_some((Touch { version: record.version, deadline }, outcome))
 }
 
-/// The answer that another region may give to `command` from its `replica`, if it then sends [`Op::Touch`] in the background. That
+/// The answer that another region may give to `command` from its `replica`, if it then sends [`Op::LateTouch`] in the background. That
 /// commutes with other writes, and extends the deadline at least as far. If it is lost, half of the timeout is still left.
 pub fn answer_from_replica(now: Stamp, command: &Command, replica: &Record) -> Option<(Touch, Outcome)> {
     let is_far = replica.deadline().saturating_sub(now) >= EXACT_LIFETIME_MS_MAX.max(replica.idle_timeout_ms / 2);

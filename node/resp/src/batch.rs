@@ -1,15 +1,17 @@
-//! Combines commands of one connection into one call to the region.
+//! The commands of one connection that wait for their replies.
 //!
-//! Clients may send many commands before they read a reply: in a pipeline, or when the requests of an application
-//! share a connection. That should cost few calls to the region, not one per command. Each read sees what the same client wrote
-//! before it, and nothing that it wrote after it: see `batch/waves.rs`. Scripts take several steps; those that work on different
-//! sessions run beside each other.
+//! Clients may send many commands before they read a reply: in a pipeline, or when the requests of an application share a connection.
+//! Each starts as soon as `order` allows, and those that start together share a call to the region. Replies keep their order, and
+//! none waits for a later command that needs another region.
 
-mod waves;
+mod calls;
+mod entry;
+mod order;
 
-use self::waves::{Told, Waves};
+pub use order::Class;
+
 use super::{
-    command_plan::{OnRead, OnWrite, Plan, READS_MAX, reply_from, reply_from_reads, unexpected},
+    command_plan::{Plan, READS_MAX, reply_from, reply_from_reads, unexpected},
     command_table::Spec,
     error::Error,
     reply::Reply,
@@ -17,13 +19,12 @@ use super::{
     session::Session,
     slow_log,
 };
-use futures::future::{BoxFuture, join_all};
-use sojourn_cluster::backend::Read;
-use sojourn_core::{Answer, Command, Key};
-use std::{
-    collections::BTreeSet,
-    time::{Duration, Instant},
-};
+use calls::{Calls, Response};
+use entry::{Context, Entry, Work};
+use order::{Chain, Earlier};
+use sojourn_core::Answer;
+use std::{collections::VecDeque, future::poll_fn, mem::take, sync::Arc, task::Poll};
+use tokio::time::Instant;
 
 /// The most commands in one batch.
 pub const COMMANDS_MAX: usize = 1_024;
@@ -40,63 +41,66 @@ pub const WRITE_BYTES_MAX: usize = 4 << 20;
 /// The most commands in one batch that take several steps.
 const TASKS_MAX: usize = 64;
 
-/// The commands that wait to be sent to the region.
+/// How much capacity a connection keeps between batches.
+const ENTRIES_KEPT: usize = 16;
+
+/// See the module's documentation.
 pub struct Batch {
-    entries: Vec<Entry>,
-    waves: Waves,
-    tasks: Vec<BoxFuture<'static, Result<Reply, Error>>>,
-    /// The sessions that the tasks work on.
-    task_keys: BTreeSet<Key>,
-    /// Replies of commands that did not need the region, but must follow the replies of the commands before them.
+    entries: VecDeque<Entry>,
+    /// A place for each response of the entries, in their order.
+    responses: VecDeque<Option<Response>>,
+    /// How many entries and responses have left the batch.
+    replied: (usize, usize),
+    calls: Calls,
+    /// How many entries have not started, and how many have not ended.
+    waiting: usize,
+    unfinished: usize,
+    /// Whether an entry was added or has ended since the waiting ones were looked at.
+    has_changed: bool,
+    /// Whether a command is known to wait for another region.
+    is_slow: bool,
+    has_regions: bool,
+    /// The reply of a command that does not need the region, until it is added.
     staged: Reply,
-    bytes: usize,
-    /// The most sessions to read in one call, adapted to the size of the last replies.
+    /// The sum of [`Entry::load`].
+    load: [usize; 4],
+    /// The most sessions to read at once, adapted to the size of the last replies.
     reads_max: usize,
+    /// The responses and bytes that were replied since that was adapted.
+    sample: (usize, usize),
 }
 
 impl Default for Batch {
     fn default() -> Self {
+        let (
+            entries,
+            responses,
+            replied,
+            calls,
+            waiting,
+            unfinished,
+            has_changed,
+            is_slow,
+            has_regions,
+            staged,
+            load,
+            sample,
+        ) = Default::default();
         Self {
-            entries: Vec::new(),
-            waves: Waves::default(),
-            tasks: Vec::new(),
-            task_keys: BTreeSet::new(),
-            staged: Reply::default(),
-            bytes: 0,
+            entries,
+            responses,
+            replied,
+            calls,
+            waiting,
+            unfinished,
+            has_changed,
+            is_slow,
+            has_regions,
+            staged,
+            load,
             reads_max: READS_AT_FIRST,
+            sample,
         }
-    }
-}
-
-/// What the region has answered to a batch.
-pub struct Results {
-    waves: Vec<Told>,
-    replies: Vec<Result<Reply, Error>>,
-    took: Duration,
-}
-
-struct Entry {
-    about: CommandInfo,
-    key: Option<Key>,
-    then: PendingReply,
-}
-
-enum PendingReply {
-    /// The reply is already in `staged`, up to this position.
-    Staged(usize),
-    /// The wave of the command's writes, and how many they are.
-    Write(usize, usize, OnWrite),
-    /// The same for its reads.
-    Read(usize, usize, OnRead),
-    Task,
-    /// An error from before the command reached the region, which is counted already.
-    Failed(Error),
-}
-
-impl Entry {
-    /// Whether its command waits for the region, and not only for its turn.
-    fn is_timed(&self) -> bool {
-        matches!(self.then, PendingReply::Write(..) | PendingReply::Read(..) | PendingReply::Task)
     }
 }
 
@@ -124,175 +128,255 @@ impl Batch {
         &mut self.staged
     }
 
-    /// Whether the batch must be sent before `plan` can be added.
+    /// Whether it has commands that may wait for other regions.
+    pub fn may_cross_regions(&self) -> bool {
+        self.has_regions && !self.is_empty()
+    }
+
+    /// Since when the first command has been waiting for the region.
+    pub fn since(&self) -> Option<Instant> {
+        self.entries.front()?.since
+    }
+
+    /// Whether the batch must end before `plan` can be added.
     pub fn must_flush_before(&self, plan: &Plan) -> bool {
         match plan {
+            // Its reply is staged already.
             Plan::Done => false,
-            Plan::Writes(commands, _) => commands.iter().any(|command| self.is_held_by_task(command)),
+            Plan::Writes(..) | Plan::Apart(_) => self.is_full(),
             Plan::Reads(reads, _) => {
-                let before = self.waves.read_count();
-                let many = before > 0 && before + reads.len() > self.reads_max;
-                many || reads.iter().any(|read| self.may_change_in_task(read))
+                self.is_full() || self.load[2] > 0 && self.load[2] + reads.len() > self.limits()[2]
             }
-            Plan::Apart(keys, _) => keys.iter().any(|key| self.task_keys.contains(key) || self.waves.uses(key)),
             Plan::Task(_) | Plan::Decide(_) | Plan::Script(_) | Plan::Exec => !self.is_empty(),
         }
     }
 
-    /// Whether a task in the batch may change what `read` should see.
-    fn may_change_in_task(&self, read: &Read) -> bool {
-        !self.tasks.is_empty() && read.query.key().is_none_or(|key| self.task_keys.contains(key))
-    }
-
-    /// Whether a task in the batch works on a session that `command` names.
-    fn is_held_by_task(&self, command: &Command) -> bool {
-        if self.tasks.is_empty() {
-            return false;
-        }
-        let mut keys = Vec::new();
-        command.push_keys(&mut keys);
-        keys.into_iter().any(|key| self.task_keys.contains(key))
-    }
-
-    /// Whether the batch has reached a limit and should be sent.
+    /// Whether the batch has reached a limit.
     pub fn is_full(&self) -> bool {
-        let is_long = self.entries.len() >= COMMANDS_MAX || self.tasks.len() >= TASKS_MAX;
-        is_long || self.waves.read_count() >= self.reads_max || self.bytes >= WRITE_BYTES_MAX
+        self.load.iter().zip(self.limits()).any(|(used, max)| *used >= max)
+    }
+
+    /// Commands that are in flight leave room for as many again.
+    fn limits(&self) -> [usize; 4] {
+        [COMMANDS_MAX, TASKS_MAX, self.reads_max, WRITE_BYTES_MAX].map(|max| max << usize::from(self.since().is_some()))
     }
 
     /// Adds a planned command. [`Plan::Task`] and [`Plan::Exec`] must not be added, as they run by themselves, and [`Plan::Decide`]
     /// and [`Plan::Script`] only as what their method `apart` makes of them.
-    pub fn add(&mut self, about: CommandInfo, plan: Plan) {
-        self.bytes += about.bytes;
-        let (key, then) = match plan {
-            Plan::Writes(commands, on) => {
-                let (key, count) = (commands.first().map(|command| command.key.clone()), commands.len());
-                (key, PendingReply::Write(self.waves.write(commands), count, on))
-            }
-            Plan::Reads(reads, on) => {
-                let (key, count) = (reads.first().and_then(|read| read.query.key()).cloned(), reads.len());
-                (key, PendingReply::Read(self.waves.read(reads), count, on))
-            }
-            Plan::Apart(keys, task) => {
-                let key = keys.first().cloned();
-                self.task_keys.extend(keys);
-                self.tasks.push(task);
-                (key, PendingReply::Task)
-            }
-            Plan::Done | Plan::Task(_) | Plan::Decide(_) | Plan::Script(_) | Plan::Exec => {
-                (None, PendingReply::Staged(self.staged.len()))
-            }
-        };
-        self.entries.push(Entry { about, key, then });
+    pub fn add(&mut self, server: &Server, session: &Session, about: CommandInfo, plan: Plan) {
+        if self.is_empty() {
+            self.has_regions = server.backend.world().is_some();
+        }
+        let entry = Entry::new(about, plan, &Context { server, session, has_regions: self.has_regions });
+        let entry = entry.unwrap_or_else(|| Entry::finished(about, Work::Ready(take(&mut self.staged))));
+        self.push(entry);
     }
 
     /// Adds a command that failed before it reached the region, so that its error is sent in order.
     pub fn add_failed(&mut self, about: CommandInfo, error: Error) {
-        self.entries.push(Entry { about, key: None, then: PendingReply::Failed(error) });
+        self.push(Entry::finished(about, Work::Failed(error)));
     }
 
-    /// Sends the commands to the region and writes all replies in order.
-    pub async fn flush(&mut self, server: &Server, session: &mut Session, reply: &mut Reply) {
-        if self.entries.is_empty() {
-            return;
+    fn push(&mut self, entry: Entry) {
+        self.load.iter_mut().zip(entry.load()).for_each(|(used, more)| *used += more);
+        self.responses.extend(std::iter::repeat_with(|| None).take(entry.responses));
+        if entry.responses > 0 {
+            (self.waiting, self.unfinished, self.has_changed) = (self.waiting + 1, self.unfinished + 1, true);
         }
-        let read = if session.unheard.is_empty() { Vec::new() } else { self.waves.read_keys() };
-        let results = self.execute(server).await;
-        for (key, answer) in read.iter().zip(results.waves.iter().flat_map(|wave| wave.answers.as_slice())) {
-            if let (Some(key), Ok(Answer::Record(Some(view)))) = (key, answer) {
-                session.unheard.found(&*server.backend, key, view.home);
+        self.entries.push_back(entry);
+    }
+
+    /// Runs all commands and writes their replies.
+    pub async fn flush(&mut self, server: &Arc<Server>, session: &mut Session, reply: &mut Reply) {
+        if !self.is_empty() {
+            self.run_until(server, |batch| batch.unfinished == 0).await;
+            self.write_replies(server, session, reply);
+        }
+    }
+
+    /// Whether all commands have ended, or one is known to wait for another region.
+    pub fn is_done_or_slow(&self) -> bool {
+        self.unfinished == 0 || self.is_slow
+    }
+
+    /// Whether the first command has ended.
+    pub fn has_reply(&self) -> bool {
+        self.entries.front().is_some_and(|entry| entry.missing == 0)
+    }
+
+    /// Runs the commands until the batch `is_ready`. Cancelling this loses nothing.
+    pub async fn run_until(&mut self, server: &Arc<Server>, is_ready: fn(&Self) -> bool) {
+        poll_fn(|context| {
+            loop {
+                if take(&mut self.has_changed) && self.waiting > 0 {
+                    self.start(server);
+                }
+                self.receive(context);
+                if !self.has_changed || self.waiting == 0 {
+                    return if is_ready(self) { Poll::Ready(()) } else { Poll::Pending };
+                }
+            }
+        })
+        .await;
+    }
+
+    /// Starts the commands that need not wait for earlier ones.
+    fn start(&mut self, server: &Arc<Server>) {
+        let (mut writes, mut reads) = <((Vec<_>, Vec<_>), (Vec<_>, Vec<_>))>::default();
+        let (now, mut earlier, mut next_place) = (Instant::now(), Earlier::default(), self.replied.1);
+        let are_all = |kind| {
+            self.entries.iter().all(|entry| {
+                entry.missing == 0 || !entry.is_running && (entry.footprint.class, entry.footprint.chain) == kind
+            })
+        };
+        let are_alike = self.unfinished == 1
+            || are_all((Class::Read, Some(Chain::Reads)))
+            || are_all((Class::Write, Some(Chain::Writes)));
+        for (number, entry) in (self.replied.0..).zip(&mut self.entries) {
+            let first_place = next_place;
+            next_place += entry.responses;
+            entry.since.get_or_insert(now);
+            let starts = entry.missing > 0 && !entry.is_running && (are_alike || earlier.allow(&entry.footprint));
+            if entry.missing > 0 && !are_alike {
+                earlier.add(&entry.footprint, starts);
+            }
+            if !starts {
+                continue;
+            }
+            (entry.is_running, self.waiting) = (true, self.waiting - 1);
+            let addresses = (first_place..next_place).map(|place| (number, place));
+            match &mut entry.work {
+                Work::Writes(commands, _) => writes.extend(addresses.zip(take(commands))),
+                Work::Reads(own, ..) if entry.footprint.chain.is_none() => {
+                    self.calls.read(server, (addresses.collect(), take(own)), true)
+                }
+                Work::Reads(own, ..) => reads.extend(addresses.zip(take(own))),
+                Work::Task(_, Some(program)) => writes.extend(addresses.zip([program.command()])),
+                Work::Task(task, None) => {
+                    addresses.zip(task.take()).for_each(|(address, task)| self.calls.run(address, task))
+                }
+                Work::Ready(_) | Work::Failed(_) => {}
             }
         }
-        self.write_replies(results, server, session, reply);
+        self.calls.write(server, writes);
+        self.calls.read(server, reads, false);
     }
 
-    /// Takes the commands out, to be sent while further ones are added.
-    pub fn take(&mut self) -> Self {
-        std::mem::replace(self, Self { reads_max: self.reads_max, ..Self::default() })
-    }
-
-    /// The keys that the commands use; `None` if one of them concerns keys that it does not name.
-    pub fn keys(&self) -> Option<Vec<Key>> {
-        let mut keys = self.waves.keys()?;
-        keys.extend(self.task_keys.iter().cloned());
-        Some(keys)
-    }
-
-    /// How much of a batch's limits the commands use, as the largest share of any.
-    pub fn load(&self) -> f64 {
-        let limits = [
-            (self.entries.len(), COMMANDS_MAX),
-            (self.tasks.len(), TASKS_MAX),
-            (self.waves.read_count(), self.reads_max),
-            (self.bytes + self.staged.len(), WRITE_BYTES_MAX),
-        ];
-        limits.into_iter().map(|(used, max)| used as f64 / max as f64).fold(0.0, f64::max)
-    }
-
-    /// Sends the commands to the region. [`Self::write_replies`] must follow.
-    pub async fn execute(&mut self, server: &Server) -> Results {
-        let started = Instant::now();
-        let tasks = std::mem::take(&mut self.tasks);
-        self.task_keys.clear();
-        let (waves, replies) = match tasks.is_empty() {
-            true => (self.waves.carry_out(server).await, Vec::new()),
-            false => tokio::join!(self.waves.carry_out(server), join_all(tasks)),
-        };
-        Results { waves, replies, took: started.elapsed() }
-    }
-
-    /// Writes all replies in order, which empties the batch.
-    pub fn write_replies(&mut self, results: Results, server: &Server, session: &mut Session, reply: &mut Reply) {
-        let Results { mut waves, replies, took } = results;
-        let mut replies = replies.into_iter();
-        for alike in self.entries.chunk_by(|one, next| one.about.spec.index == next.about.spec.index) {
-            let calls = alike.iter().filter(|entry| entry.is_timed()).count() as u64;
-            server.stats.per_command.add_time(alike[0].about.spec, calls, took);
-        }
-        // The batch took this long as a whole, so only its first command is noted as slow.
-        if let Some(Entry { about, key, .. }) = self.entries.iter().find(|entry| entry.is_timed()) {
-            slow_log::note(server, session, about.spec, about.words, key.as_ref(), took);
-        }
-        self.bytes = 0;
-        let (mut staged_from, bytes_before) = (0, reply.len());
-        for Entry { about, then, .. } in self.entries.drain(..) {
-            let begin = reply.len();
-            let is_counted = matches!(then, PendingReply::Failed(_));
-            let told = match then {
-                PendingReply::Staged(end) => {
-                    reply.append(&self.staged.as_bytes()[staged_from..end]);
-                    staged_from = end;
-                    Ok(())
+    fn receive(&mut self, context: &mut std::task::Context<'_>) {
+        let mut now = None;
+        self.is_slow |= self.calls.poll(context, |(number, place), response| {
+            let Some(entry) = number.checked_sub(self.replied.0).map(|at| &mut self.entries[at]) else { return };
+            let place = &mut self.responses[place - self.replied.1];
+            *place = Some(match (&mut entry.work, response) {
+                _ if place.is_some() => return,
+                (Work::Task(_, program), Response::Outcome(outcome)) => {
+                    match program.take().map(|program| program.reply(outcome)) {
+                        Some(Some(reply)) => Response::Reply(reply),
+                        Some(None) => {
+                            (entry.is_running, entry.footprint.chain, entry.footprint.lane) = (false, None, None);
+                            (self.waiting, self.has_changed) = (self.waiting + 1, true);
+                            return;
+                        }
+                        // It came early before.
+                        None => return,
+                    }
                 }
-                PendingReply::Write(wave, count, on) => reply_from(reply, &mut waves[wave].outcomes, count, on),
-                PendingReply::Read(wave, count, on) => {
-                    reply_from_reads(&server.stats, reply, &mut waves[wave].answers, count, on)
-                }
-                PendingReply::Task => replies.next().unwrap_or_else(unexpected).map(|own| reply.append(own.as_bytes())),
-                PendingReply::Failed(error) => Err(error),
+                (_, response) => response,
+            });
+            entry.missing -= 1;
+            if entry.missing == 0 {
+                let now = *now.get_or_insert_with(Instant::now);
+                entry.took = now - entry.since.unwrap_or(now);
+                (self.unfinished, self.has_changed) = (self.unfinished - 1, true);
+            }
+        });
+    }
+
+    /// Writes the replies of the first commands, as far as they have ended.
+    pub fn write_replies(&mut self, server: &Server, session: &mut Session, reply: &mut Reply) {
+        let (count, bytes_before) = (self.entries.iter().take_while(|entry| entry.missing == 0).count(), reply.len());
+        note_times(server, session, &self.entries.make_contiguous()[..count]);
+        reply.set_protocol(session.protocol);
+        for entry in self.entries.drain(..count) {
+            self.load.iter_mut().zip(entry.load()).for_each(|(used, less)| *used -= less);
+            self.replied = (self.replied.0 + 1, self.replied.1 + entry.responses);
+            self.sample.0 += entry.responses;
+            let responses = self.responses.drain(..entry.responses).flatten();
+            write_reply(server, session, reply, entry, responses);
+        }
+        self.sample.1 += reply.len() - bytes_before;
+        if self.is_empty() || self.sample.0 >= self.reads_max {
+            self.reads_max = match take(&mut self.sample).1 {
+                ..REPLY_BYTES_LARGE => (self.reads_max * 2).min(READS_MAX),
+                _ => (self.reads_max / 4).max(1),
             };
-            if let Err(error) = told {
-                if !is_counted {
-                    server.stats.per_command.count_failed(about.spec);
-                }
-                tell_error(server, reply, begin, &error);
-            }
-            if about.silent {
-                reply.truncate(begin);
-            }
         }
-        self.reads_max = match reply.len() - bytes_before {
-            ..REPLY_BYTES_LARGE => (self.reads_max * 2).min(READS_MAX),
-            _ => (self.reads_max / 4).max(1),
-        };
-        self.staged.clear(STAGED_BYTES_KEPT);
-        self.entries.shrink_to(ENTRIES_KEPT);
+        if self.is_empty() {
+            self.is_slow = false;
+            self.entries.shrink_to(ENTRIES_KEPT);
+            self.responses.shrink_to(self.entries.capacity());
+        }
     }
 }
 
-/// How much capacity a connection keeps between batches.
-const ENTRIES_KEPT: usize = 32;
-const STAGED_BYTES_KEPT: usize = 1_024;
+fn note_times(server: &Server, session: &Session, entries: &[Entry]) {
+    for alike in entries.chunk_by(|one, next| (one.about.spec.index, one.took) == (next.about.spec.index, next.took)) {
+        let calls = alike.iter().filter(|entry| entry.responses > 0).count() as u64;
+        server.stats.per_command.add_time(alike[0].about.spec, calls, alike[0].took);
+    }
+    // Commands that share a call take the same time, so only the first of the slowest is noted.
+    if let Some(Entry { about, key, took, .. }) =
+        entries.iter().rev().filter(|entry| entry.responses > 0).max_by_key(|entry| entry.took)
+    {
+        slow_log::note(server, session, about.spec, about.words, key.as_ref(), *took);
+    }
+}
+
+fn write_reply(
+    server: &Server,
+    session: &mut Session,
+    reply: &mut Reply,
+    entry: Entry,
+    mut responses: impl Iterator<Item = Response>,
+) {
+    let (begin, is_counted) = (reply.len(), matches!(entry.work, Work::Failed(_)));
+    let written = match entry.work {
+        Work::Ready(ready) => {
+            reply.append(ready.as_bytes());
+            Ok(())
+        }
+        Work::Failed(error) => Err(error),
+        Work::Writes(_, on) => {
+            let mut outcomes = responses
+                .filter_map(|response| if let Response::Outcome(outcome) = response { Some(outcome) } else { None });
+            reply_from(reply, &mut outcomes, entry.responses, on)
+        }
+        Work::Reads(_, on, tracked) => {
+            let answers = responses
+                .filter_map(|response| if let Response::Answer(answer) = response { Some(answer) } else { None });
+            let mut tracked = tracked.into_iter();
+            let answers = answers.inspect(|answer| {
+                if let (Some(Some(key)), Ok(Answer::Record(Some(view)))) = (tracked.next(), answer) {
+                    session.unheard.found(&*server.backend, &key, view.home);
+                }
+            });
+            reply_from_reads(&server.stats, reply, answers, entry.responses, on)
+        }
+        Work::Task(..) => match responses.next() {
+            Some(Response::Reply(own)) => own.map(|own| reply.append(own.as_bytes())),
+            _ => unexpected(),
+        },
+    };
+    if let Err(error) = written {
+        if !is_counted {
+            server.stats.per_command.count_failed(entry.about.spec);
+        }
+        tell_error(server, reply, begin, &error);
+    }
+    if entry.about.silent {
+        reply.truncate(begin);
+    }
+}
 
 /// Replaces the reply that a command has written since `begin` by an error.
 pub fn tell_error(server: &Server, reply: &mut Reply, begin: usize, error: &Error) {

@@ -4,10 +4,14 @@
 //! Handlers do not wait. They turn arguments into a [`Plan`], so that the connection can send the reads and writes of
 //! many pipelined commands to the region in one call, and so that `EXEC` can combine them in one log entry.
 
-use super::{drafting::Decision, error::Error, reply::Reply, scripting::Invocation, session::Session, stats::Stats};
+use super::{
+    batch::Class, drafting::Decision, error::Error, programs::Program, reply::Reply, scripting::Invocation,
+    session::Session, stats::Stats,
+};
 use futures::future::BoxFuture;
 use sojourn_cluster::backend::{Read, Unavailable};
 use sojourn_core::{Answer, Command, Key, Kind, Outcome, Projection, Query, View};
+use std::sync::Arc;
 
 /// The most sessions read in one call. All of them are in memory at the same time.
 pub const READS_MAX: usize = 128;
@@ -34,15 +38,27 @@ pub enum Plan {
     Reads(Vec<Read>, OnRead),
     /// Several dependent steps. They start after all earlier commands have been answered.
     Task(BoxFuture<'static, Result<Finish, Error>>),
-    /// Several dependent steps that concern only these sessions and return the reply. They run beside earlier and later
+    /// Several dependent steps that concern only some sessions and return the reply. They run beside earlier and later
     /// commands on other sessions.
-    Apart(Vec<Key>, BoxFuture<'static, Result<Reply, Error>>),
+    Apart(Job),
     /// Reads and writes that depend on each other, in one step. A transaction or a script makes them part of its own.
     Decide(Decision),
     /// A script. A transaction makes it part of its own step.
     Script(Box<Invocation>),
     /// Runs the commands that were queued after `MULTI`.
     Exec,
+}
+
+/// See [`Plan::Apart`].
+pub struct Job {
+    /// The sessions.
+    pub keys: Vec<Key>,
+    /// Which earlier commands it waits for.
+    pub class: Class,
+    /// The steps.
+    pub task: BoxFuture<'static, Result<Reply, Error>>,
+    /// What another region can run instead.
+    pub program: Option<Arc<Program>>,
 }
 
 /// The result of a handler.

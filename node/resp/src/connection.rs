@@ -2,20 +2,22 @@
 //! for more.
 //!
 //! Each connection is one task. It does not read while the region works on a batch, so the socket slows down a client
-//! that sends faster than it is served. Only if a batch may be waiting for another region does it [read ahead](super::pipeline).
+//! that sends faster than it is served. Only if a batch may be waiting for another region does it read ahead.
 //! It does not run requests while the client does not read its replies, but
 //! [takes them in](super::sending). Between requests, a connection keeps only a few kilobytes of buffers. A pipeline that
 //! does not fit into them is read to its end before the region is asked, so it waits for the region once and not for each
 //! piece.
 
 use super::{
+    args::Args,
     batch::Batch,
+    call,
     clients::{Client, Push},
     codec::{Parsed, Parser, ProtocolError, REQUEST_BYTES_MAX, TooLarge},
+    command_table::flag,
     counter::Counter,
     namespace_policy,
     patience::Patience,
-    pipeline::{Pipeline, Sent},
     pushes,
     reply::{REPLY_BYTES_MAX, Reply},
     requests::Run,
@@ -78,6 +80,12 @@ pub struct Connection<S> {
     patience: Patience,
 }
 
+/// Which of the requests that have arrived were run.
+enum Ran {
+    All,
+    Some,
+}
+
 /// Why a connection ends.
 enum End {
     /// The client has left or has been disconnected.
@@ -120,6 +128,8 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
     /// every idle client would pay for that.
     pub async fn run(&mut self) {
         let end = self.serve().await;
+        // Commands that are left must not go on.
+        self.batch = Batch::default();
         match end {
             Ok(()) | Err(End::Quietly) => {}
             Err(End::Protocol(error)) => {
@@ -145,8 +155,8 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
 
     async fn serve(&mut self) -> Result<(), End> {
         loop {
-            let ran = self.run_requests(None).await;
-            if ran.is_ok() && self.read_on() {
+            let ran = self.run_requests(false).await;
+            if matches!(ran, Ok(Ran::All)) && self.read_on() {
                 continue;
             }
             let left_over = self.input.len();
@@ -155,8 +165,8 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
             } else {
                 self.finish().await.map(|()| false)?
             };
-            ran?;
-            self.tell_changed(true);
+            let has_more = matches!(ran?, Ran::Some) || has_read_ahead;
+            self.tell_changed();
             match self.next_invalidation() {
                 Some(push) => self.handle_pushes(Some(push)).await?,
                 None => self.write_out().await?,
@@ -165,16 +175,16 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
                 return Ok(());
             }
             // If `finish` has read further bytes while it checked for a hang-up, process them first.
-            if self.input.len() == left_over && !has_read_ahead {
+            if self.input.len() == left_over && !has_more {
                 self.wait().await?;
             }
         }
     }
 
-    /// Runs all requests that have arrived completely. Beside a `pipeline`, it stops at the first one that has to wait for that.
-    async fn run_requests(&mut self, pipeline: Option<&Pipeline>) -> Result<(), End> {
+    /// Runs all requests that have arrived completely. It stops at one that would hold up the replies of a batch that may be slow.
+    async fn run_requests(&mut self, is_ahead: bool) -> Result<Ran, End> {
         if self.input.is_empty() {
-            return Ok(());
+            return Ok(Ran::All);
         }
         self.session.refresh(&self.server.backend.region());
         let now = Instant::now();
@@ -201,8 +211,8 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
                 Parsed::Request(bytes) => {
                     let args = self.parser.args(&self.input);
                     if !args.is_empty() {
-                        if pipeline.is_some_and(|pipeline| !pipeline.is_independent(args)) {
-                            break;
+                        if run.batch.may_cross_regions() && (run.batch.is_full() || runs_alone(args, run.session)) {
+                            return Ok(Ran::Some);
                         }
                         run.request(args, Some(now)).await;
                     }
@@ -212,14 +222,14 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
             self.input.advance(bytes);
             self.patience.renew();
             if self.reply.len() >= WRITE_BYTES {
-                if pipeline.is_some() {
-                    break;
+                if is_ahead {
+                    return Ok(Ran::Some);
                 }
-                self.tell_changed(true);
+                self.tell_changed();
                 self.write_out().await?;
             }
         }
-        Ok(())
+        Ok(Ran::All)
     }
 
     /// Takes in what else has arrived, if the last read had no room for it, so that its requests join the batch. An end or
@@ -263,45 +273,35 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
 
     /// Whether the batch may wait for another region. A client that keeps copies needs its invalidations in order with its replies.
     fn may_read_ahead(&self) -> bool {
-        !self.batch.is_empty() && self.session.tracking.is_none() && self.server.backend.world().is_some()
+        self.batch.may_cross_regions() && self.session.tracking.is_none()
     }
 
     /// As [`Self::finish`], but reads ahead if the batch takes long. Returns whether it has.
     async fn finish_or_read_ahead(&mut self) -> Result<bool, End> {
-        let mut sent = Sent::take(&mut self.batch, &self.server);
-        let Ok((batch, results)) = timeout(READ_AHEAD_AFTER, &mut sent.running).await else {
-            return Box::pin(self.read_ahead(sent)).await.map(|()| true);
-        };
-        self.batch = batch;
-        self.batch.write_replies(results, &self.server, &mut self.session, &mut self.reply);
-        Ok(false)
+        let _may_be_slow = timeout(READ_AHEAD_AFTER, self.batch.run_until(&self.server, Batch::is_done_or_slow)).await;
+        self.batch.write_replies(&self.server, &mut self.session, &mut self.reply);
+        if self.batch.is_empty() { Ok(false) } else { Box::pin(self.read_ahead()).await.map(|()| true) }
     }
 
-    /// Starts independent requests as they arrive, and writes replies as they come, until nothing is in flight.
-    async fn read_ahead(&mut self, first: Sent) -> Result<(), End> {
-        let (mut pipeline, mut has_left, mut ran) = (Pipeline::default(), false, Ok(()));
-        pipeline.push(std::mem::take(&mut self.reply), first);
-        while let Some(since) = pipeline.since() {
+    /// Starts requests as they arrive, and writes replies as they come, until nothing is in flight.
+    async fn read_ahead(&mut self) -> Result<(), End> {
+        let (mut has_left, mut ran) = (false, Ok(()));
+        while !self.batch.is_empty() {
+            self.tell_changed();
+            self.write_out().await?;
             // The connection has to get to its messages, which include the node's shutdown.
-            let is_plain = self.session.transaction.is_none() && self.inbox.is_empty();
-            if ran.is_ok() && !has_left && is_plain && pipeline.has_room() && !self.server.pauses.was_paused_recently()
-            {
-                ran = self.run_requests(Some(&pipeline)).await;
-                if !self.batch.is_empty() || !self.reply.is_empty() {
-                    pipeline.push(std::mem::take(&mut self.reply), Sent::take(&mut self.batch, &self.server));
-                }
+            if ran.is_ok() && !has_left && self.inbox.is_empty() && !self.server.pauses.was_paused_recently() {
+                ran = self.run_requests(true).await.map(drop);
             }
+            if !self.reply.is_empty() || self.batch.is_empty() {
+                continue;
+            }
+            let since = self.batch.since().unwrap_or_else(tokio::time::Instant::now);
             self.make_room();
             tokio::select! {
                 biased;
-                done = pipeline.next() => {
-                    let (ready, mut batch, results) = done.ok_or(End::Quietly)?;
-                    self.reply = ready;
-                    self.reply.set_protocol(self.session.protocol);
-                    batch.write_replies(results, &self.server, &mut self.session, &mut self.reply);
-                    self.batch = batch;
-                    self.tell_changed(pipeline.since().is_none());
-                    self.write_out().await?;
+                () = self.batch.run_until(&self.server, Batch::has_reply) => {
+                    self.batch.write_replies(&self.server, &mut self.session, &mut self.reply);
                 }
                 read = self.stream.read_buf(&mut self.input), if !has_left && self.input.len() < LEFT_BYTES_MAX => match read {
                     Ok(0) | Err(_) => has_left = true,
@@ -317,9 +317,8 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
         ran
     }
 
-    /// Tells those who keep copies of what the client may have changed. Must be called before it has the replies. Unless the
-    /// connection `is_idle`, other batches are still in flight.
-    fn tell_changed(&mut self, is_idle: bool) {
+    /// Tells those who keep copies of what the client may have changed. Must be called before it has the replies.
+    fn tell_changed(&mut self) {
         if !self.session.unheard.is_empty() {
             self.session.unheard.tell(&self.session.client);
         }
@@ -328,7 +327,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
         }
         self.server.hub.tracking.tell_readers(&self.session.changed, self.session.client.id);
         // The others are still to be changed.
-        if is_idle && self.batch.is_empty() {
+        if self.batch.is_empty() {
             self.session.changed.clear();
         }
     }
@@ -352,10 +351,15 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
         if self.reply.len() > REPLY_BYTES_MAX {
             return Err(End::TooMuch);
         }
-        let Self { stream, input, reply, session, server, .. } = self;
+        let Self { stream, input, batch, reply, session, server, .. } = self;
         // Who is not logged in has little to ask.
         let input_max = if session.namespace.is_some() { REQUEST_BYTES_MAX } else { 0 };
-        send(stream, reply.as_bytes(), (input, input_max), &server.stats.bytes_in).await?;
+        tokio::select! {
+            biased;
+            sent = send(stream, reply.as_bytes(), (input, input_max), &server.stats.bytes_in) => sent?,
+            // Commands in flight may hold up other clients, so they go on while this one does not read.
+            () = batch.run_until(server, |_| false) => {}
+        }
         self.server.stats.bytes_out.add(self.reply.len() as u64);
         self.reply.clear(READ_BYTES_MIN);
         Ok(())
@@ -430,6 +434,11 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
         }
         self.write_out().await
     }
+}
+
+/// Whether a request starts only when all earlier ones have ended.
+fn runs_alone(args: Args<'_>, session: &Session) -> bool {
+    call::find(args).is_ok_and(|spec| spec.has(flag::BARRIER) || session.transaction.is_some() && spec.name == "exec")
 }
 
 /// Reads until the client hangs up. Never completes if the client sends more than [`LEFT_BYTES_MAX`] before.

@@ -5,17 +5,20 @@
 //! were at one moment.
 
 use super::{
+    batch::Class,
     call::Call,
-    command_plan::{self, Plan, Planned, READS_MAX},
+    command_plan::{self, Job, Plan, Planned, READS_MAX},
     command_table::flag,
     error::{self, Error},
     namespace_policy,
+    programs::{self, Program},
     reply::{Protocol, Reply},
     server::Server,
     writer::{Writer, renew_epochs},
 };
 use sojourn_cluster::drafting::{self, Attempt, Changes, Draft};
 use sojourn_core::{Command, Fields, Key, Kind, Op, Outcome, Projection, Query, Refusal, Version, View};
+use std::sync::Arc;
 
 /// The most bytes of sessions that are read at once to work on them.
 pub const READ_BYTES_MAX: u64 = 64 << 20;
@@ -48,6 +51,7 @@ pub struct Decision {
     writer: Writer,
     /// Whether it only reads.
     only_reads: bool,
+    program: Option<Arc<Program>>,
     decide: Box<Decide>,
 }
 
@@ -68,7 +72,8 @@ pub fn plan(
     }
     let (protocol, only_reads) = (call.session.protocol, !call.spec.has(flag::WRITE));
     let (writer, decide) = (Writer::new(call)?, Box::new(decide));
-    Ok(Plan::Decide(Decision { keys, protocol, writer, only_reads, decide }))
+    let program = (!only_reads).then(|| Program::of_call(call, &keys, None)).flatten();
+    Ok(Plan::Decide(Decision { keys, protocol, writer, only_reads, program, decide }))
 }
 
 /// The fields of a session of this kind, if there is one.
@@ -109,12 +114,13 @@ impl Decision {
 
     /// The plan to do it to the region's sessions.
     pub fn apart(self) -> Plan {
-        Plan::Apart(self.keys.clone(), Box::pin(self.run()))
+        let class = if self.only_reads { Class::Read } else { Class::Write };
+        Plan::Apart(Job { keys: self.keys.clone(), class, program: self.program.clone(), task: Box::pin(self.run()) })
     }
 
     async fn run(self) -> Result<Reply, Error> {
         let key = self.keys.first().filter(|_| !self.only_reads);
-        until_written(&self.writer.server, key, TOO_BUSY, || self.attempt()).await
+        programs::run_nearest(self.program.as_deref(), (&self.writer.server, key), TOO_BUSY, || self.attempt()).await
     }
 
     async fn attempt(&self) -> Result<Attempt<Reply>, Error> {
@@ -147,6 +153,7 @@ pub async fn until_written<T, F: Future<Output = Result<Attempt<T>, Error>>>(
 /// The region cannot be asked, or the sessions are too large to work on them together.
 pub async fn read(server: &Server, keys: &[Key]) -> Result<Draft, Error> {
     let mut draft = Draft::new(server.backend.region().region, server.backend.now_ms());
+    draft.keeps_deletes = server.backend.world().is_some();
     let mut bytes = 0;
     for keys in keys.chunks(READS_MAX) {
         for (key, view) in keys.iter().zip(server.views(keys, &Projection::Whole).await) {

@@ -134,6 +134,7 @@ impl From<Refusal> for Error {
             | Refusal::Unprepared
             | Refusal::UsedBefore { .. }
             | Refusal::MissingBase { .. }
+            | Refusal::Deferred
             | Refusal::Elsewhere { .. }
             | Refusal::Fenced { .. }
             | Refusal::SlotMoved { .. }

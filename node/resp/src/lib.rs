@@ -10,6 +10,7 @@
 //! - [`batch`] sends the plans of pipelined commands to the region together, and [`reply`] encodes the replies;
 //! - [`drafting`] reads sessions and writes what was made of them if they are unchanged, for scripts and commands that read first;
 //! - `scripting` runs Lua scripts, whose commands pass through the same handlers;
+//! - [`programs`] takes scripts to the region that has their keys;
 //! - `saves` lets requests that change the same session at the same time keep each other's changes.
 //!
 //! What tools read about all this is in [`stats`], [`command_stats`] and [`slow_log`].
@@ -36,8 +37,8 @@ mod monitor;
 mod namespace_policy;
 mod patience;
 mod pauses;
-mod pipeline;
 mod primary;
+pub mod programs;
 mod proxy_protocol;
 mod pushes;
 pub mod rdb;

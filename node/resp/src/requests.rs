@@ -169,8 +169,9 @@ impl Run<'_> {
                 self.end_run(about, begin, started, finished);
             }
             plan => {
-                self.batch.add(about, plan);
-                if self.batch.is_full() {
+                self.batch.add(self.server, self.session, about, plan);
+                // With other regions, the connection stops reading instead, and writes replies as they come.
+                if self.batch.is_full() && !self.batch.may_cross_regions() {
                     self.flush().await;
                 }
             }
@@ -184,7 +185,7 @@ impl Run<'_> {
             Ok(Plan::Done) if self.batch.is_empty() => self.reply.append(ready.as_bytes()),
             Ok(Plan::Done) => {
                 self.batch.staged().append(ready.as_bytes());
-                self.batch.add(about, Plan::Done);
+                self.batch.add(self.server, self.session, about, Plan::Done);
             }
             Ok(plan) => Box::pin(self.execute(about, plan)).await,
         }

@@ -128,7 +128,7 @@ impl Server {
             let (key, connections) = (random_key(|| backend.random_u64()), Arc::new(OpenConnections::new(None)));
             Arc::new(Gatekeeper::new(key, true, connections, |_| {}))
         });
-        Arc::new(Self {
+        let server = Arc::new(Self {
             backend,
             options,
             stats: Stats::default(),
@@ -143,7 +143,9 @@ impl Server {
             primary: Primary::default(),
             address,
             hashing: RandomState::new(),
-        })
+        });
+        server.backend.set_interpreter(Arc::<Self>::downgrade(&server));
+        server
     }
 
     /// A hash to show instead of an id. It is the same for the same id until the node restarts, and different on

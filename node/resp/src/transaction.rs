@@ -87,7 +87,7 @@ pub async fn run(run: &mut Run<'_>) -> Result<(), Error> {
     }
     let is_done = match common_namespace(run, &planned) {
         Some(namespace) if !watched.is_empty() || is_one_shard(run, &planned) => {
-            atomically(run, namespace, watched, planned).await?
+            atomically(run, namespace, watched, (planned, &transaction.queue)).await?
         }
         None if !watched.is_empty() => return Err(SEVERAL_NAMESPACES),
         _ => {
@@ -220,10 +220,10 @@ async fn atomically(
     run: &mut Run<'_>,
     namespace: Arc<SelectedNamespace>,
     watched: Vec<(Key, Option<Version>)>,
-    mut planned: Vec<Planned>,
+    (mut planned, requests): (Vec<Planned>, &[OwnedArgs]),
 ) -> Result<bool, Error> {
     if planned.iter().any(Planned::needs_draft) {
-        return drafted::run(run, namespace, watched, planned).await;
+        return drafted::run(run, namespace, watched, (planned, requests)).await;
     }
     let mut steps = take_steps(&mut planned);
     renew_epochs(run.server, &mut steps).await?;

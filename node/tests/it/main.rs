@@ -12,6 +12,7 @@ mod availability;
 mod configuration;
 mod consistency;
 mod control;
+mod cross_region;
 mod dashboard;
 mod dev;
 mod doctor;

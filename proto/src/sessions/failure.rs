@@ -205,6 +205,7 @@ impl Failure {
                 | Refusal::Unprepared
                 | Refusal::UsedBefore { .. }
                 | Refusal::MissingBase { .. }
+                | Refusal::Deferred
                 | Refusal::Elsewhere { .. }
                 | Refusal::Fenced { .. }
                 | Refusal::SlotMoved { .. }

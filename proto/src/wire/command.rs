@@ -111,6 +111,8 @@ wire_enum!(Op {
     @12 70 => LogoutVersion,
     @12 71 => Note { token },
     @12 72 => Remember { outcome },
+    @13 73 => LateTouch { timeout_ms, age_ms },
+    @13 74 => Run { watched, keys, program },
 });
 
 wire_struct!(PendingMove { home, epoch, version });
@@ -171,4 +173,5 @@ wire_enum!(Refusal {
     @11 26 => Abroad { region },
     @12 27 => InUse { region },
     @12 28 => MissingBase { keys },
+    @13 29 => Deferred,
 });

@@ -112,11 +112,15 @@ impl Cluster {
 
     /// Opens a Redis connection to a node, unless it is down.
     pub fn connect(&self, node: Node) -> Option<DuplexStream> {
-        let (running, mut servers) = (self.running(node)?, self.servers.lock());
+        let mut servers = self.servers.lock();
         servers.retain(|_, (life, _)| !life.has_ended());
-        let (life, server) = servers.entry(node).or_insert_with(|| {
-            (running.life, Server::new(Arc::new(running.node.pipeline()), RespOptions::default(), ADDRESS))
-        });
+        // Nodes without clients run the scripts of other regions.
+        for (node, running) in Node::all().filter_map(|node| Some((node, self.running(node)?))) {
+            servers.entry(node).or_insert_with(|| {
+                (running.life, Server::new(Arc::new(running.node.pipeline()), RespOptions::default(), ADDRESS))
+            });
+        }
+        let (life, server) = servers.get(&node)?;
         // Large enough that a client never waits to send.
         let (ours, theirs) = tokio::io::duplex(1 << 20);
         let (client, serving) = server.connect(theirs, ADDRESS, None);

@@ -110,9 +110,7 @@ async fn serve(run: Arc<Run>, mut stream: DuplexStream, mut calls: mpsc::Unbound
 }
 
 fn finish_first(run: &Run, waiting: &mut VecDeque<Call>, result: Result<Reply, String>) {
-    let Some(Call { mut request, words, reply }) = waiting.pop_front() else { return };
-    let followers = waiting.iter().map(|call| &call.request).filter(|later| later.sent <= request.first_in_line);
-    request.followers = followers.map(|later| (later.operation, later.home)).collect();
+    let Some(Call { request, words, reply }) = waiting.pop_front() else { return };
     if let Some(next) = waiting.front_mut() {
         next.request.first_in_line = run.now();
     }

@@ -37,28 +37,6 @@ impl Context<'_> {
         self.scenario.fault.failover_within().is_some() && self.now >= self.scenario.fault_at
     }
 
-    /// Whether the later commands of its batch explain how long `request` took. They may run one after the other.
-    fn has_slow_followers(&self, request: &Request) -> bool {
-        let batch = request.followers.iter().copied().chain([(request.operation, request.home)]);
-        let alone = |(operation, home)| Request { operation, home, followers: Vec::new(), ..request.clone() };
-        let batch = Vec::from_iter(batch.map(alone));
-        // After a failover, any session of the lost region may be remote.
-        let cost = |one: &Request| {
-            one.round_trips(self.scenario) + u32::from(self.loses_region() && one.exposure(self.scenario) != Unrelated)
-        };
-        // If one of them fails, or all together take 2 s, they are sent again.
-        let may_repeat = self.scenario.outage_before(self.now).is_some() || request.ended - request.sent > seconds(2);
-        let attempts = 1 + u32::from(may_repeat);
-        let total = attempts * batch.iter().map(cost).sum::<u32>();
-        batch.len() > 1 && batch.iter().any(|one| self.is_explained_without(one, total - cost(one)))
-    }
-
-    /// Whether `request` would be within the contract, or expected, had it taken so many round trips less.
-    fn is_explained_without(&self, request: &Request, round_trips: u32) -> bool {
-        let symptom = judge_with_extra(self.scenario, request, round_trips);
-        symptom.is_none_or(|symptom| find(self.scenario, self.now, symptom).is_some())
-    }
-
     /// Whether `request` succeeded, at most so many round trips later than the contract allows.
     fn is_late_by(&self, request: &Request, round_trips: u32) -> bool {
         judge_with_extra(self.scenario, request, round_trips).is_none()
@@ -129,51 +107,6 @@ pub const ALL: &[ExpectedFailure] = &[
         },
     },
     ExpectedFailure {
-        name: "half-a-transaction",
-        fault: Fault::None,
-        matches: |_, symptom| matches!(symptom, TornTransaction),
-    },
-    ExpectedFailure {
-        name: "pipeline-reorders-one-key",
-        fault: Fault::None,
-        matches: |_, symptom| matches!(symptom, ReorderedPipeline),
-    },
-    ExpectedFailure {
-        name: "unlock-overtakes-write",
-        fault: Fault::None,
-        matches: |_, symptom| matches!(symptom, UnlockBeforeWrite),
-    },
-    ExpectedFailure {
-        name: "geo-reads-unconfirmed-writes",
-        fault: Fault::RegionPartitioned,
-        matches: |run, symptom| matches!(symptom, NonMonotonicRead) && run.scenario.is_ack_geo && run.loses_region(),
-    },
-    ExpectedFailure {
-        name: "logouts-that-are-not-del",
-        fault: Fault::RegionPartitioned,
-        matches: |run, symptom| {
-            let UndoneLogout { method, home } = symptom else { return false };
-            let is_lost = home == run.scenario.victim.region && run.scenario.may_have_lost_writes(run.now);
-            is_lost && ["EXPIRE", "PEXPIREAT", "HDEL", "RENAME"].iter().any(|command| method.starts_with(command))
-        },
-    },
-    ExpectedFailure {
-        name: "logout-of-unreplicated-login",
-        fault: Fault::RegionPartitioned,
-        matches: |run, symptom| {
-            let UndoneLogout { method: "DEL that found nothing", home } = symptom else { return false };
-            home == run.scenario.victim.region && (run.loses_region() || run.has(Fault::BriefPartition))
-        },
-    },
-    ExpectedFailure {
-        name: "move-with-third-region-down",
-        fault: Fault::RegionKilled,
-        matches: |run, symptom| {
-            matches!(symptom, Unserved(request, Coordinating) if request.operation == Operation::Move)
-                && run.is_failing_over()
-        },
-    },
-    ExpectedFailure {
         name: "failover-logs-users-out",
         fault: Fault::RegionKilled,
         matches: |run, symptom| matches!(symptom, Unserved(_, Dependent)) && run.is_failing_over(),
@@ -228,45 +161,11 @@ pub const ALL: &[ExpectedFailure] = &[
             is_due && matches!(symptom, Unserved(request, Inside | Dependent) if request.error.is_none())
         },
     },
-    // Scripts run optimistically. One at home is repeated too when a remote one wins.
-    ExpectedFailure {
-        name: "scripts-starve-in-other-regions",
-        fault: Fault::None,
-        matches: |run, symptom| {
-            let Unserved(request, exposure) = symptom else { return false };
-            let is_remote = request.home != Home::In(request.node.region) || exposure == Inside && run.loses_region();
-            request.operation == Operation::Script
-                && (is_remote && (request.error.is_none() || request.failed_with("TRYAGAIN"))
-                    || run.is_late_by(request, 3))
-        },
-    },
-    ExpectedFailure {
-        name: "clusterdown-on-shared-lock",
-        fault: Fault::None,
-        matches: |_, symptom| matches!(symptom, Unserved(request, _) if request.operation == Operation::Lock && request.failed_with("CLUSTERDOWN")),
-    },
-    ExpectedFailure {
-        name: "shared-lock-is-slow",
-        fault: Fault::None,
-        matches: |_, symptom| matches!(symptom, Unserved(request, _) if request.operation == Operation::Lock && request.error.is_none()),
-    },
-    ExpectedFailure {
-        name: "replies-wait-for-later-commands",
-        fault: Fault::None,
-        matches: |run, symptom| matches!(symptom, Unserved(request, _) if request.error.is_none() && run.has_slow_followers(request)),
-    },
-    ExpectedFailure {
-        name: "rename-races-with-its-move",
-        fault: Fault::None,
-        matches: |_, symptom| matches!(symptom, Unserved(request, _) if request.operation == Operation::Move && request.home == Home::Anywhere && !request.failed_with("no reply")),
-    },
 ];
 
 fn is_of_expired_lease(run: &Context<'_>, symptom: Symptom<'_>) -> bool {
     let Unserved(request, _) = symptom else { return false };
     match (request.operation, request.home) {
-        // These get the same error in a healthy cluster, and have their own entries.
-        (Operation::Lock | Operation::Move, Home::Anywhere) => false,
         // An operator's move waits for the lease.
         (Operation::Move, Home::In(_)) => true,
         // A region without a lease does not vouch for its stream, so replicas grow too old to answer.

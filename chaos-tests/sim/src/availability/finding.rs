@@ -23,10 +23,7 @@ pub enum Symptom<'a> {
     /// A rate limiter lost a call, or counted one twice.
     WrongCount,
     /// A session exists after an acknowledged logout.
-    UndoneLogout {
-        method: &'static str,
-        home: usize,
-    },
+    UndoneLogout,
     /// A region was failed over that was healthy, or only briefly away.
     NeedlessFailover,
     /// A failover waited for longer than the lease.

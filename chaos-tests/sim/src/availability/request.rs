@@ -60,8 +60,6 @@ pub struct Request {
     pub node: Node,
     /// Whether its connection carries the requests of many users.
     pub is_multiplexed: bool,
-    /// The later commands that had been sent when it became first in line, and so may share its batch.
-    pub followers: Vec<(Operation, Home)>,
     pub sent: Duration,
     /// When it was sent and all earlier replies on its connection had arrived.
     pub first_in_line: Duration,
@@ -71,17 +69,7 @@ pub struct Request {
 
 impl Request {
     pub fn new(operation: Operation, home: Home, node: Node, sent: Duration) -> Self {
-        Self {
-            operation,
-            home,
-            node,
-            is_multiplexed: false,
-            followers: Vec::new(),
-            sent,
-            first_in_line: sent,
-            ended: sent,
-            error: None,
-        }
+        Self { operation, home, node, is_multiplexed: false, sent, first_in_line: sent, ended: sent, error: None }
     }
 
     /// The WAN round trips that it may take in a healthy cluster.

@@ -6,6 +6,7 @@ pub mod bulk;
 pub mod json;
 pub mod moving;
 pub mod pages;
+pub mod programs;
 pub mod subscribers;
 pub mod turn;
 
@@ -24,7 +25,7 @@ use sojourn_core::{
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{Arc, Weak},
     time::Duration,
 };
 use subscribers::Subscribers;
@@ -231,6 +232,18 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// One result for each request, in order.
 pub type Results<T> = Vec<Result<T, Unavailable>>;
 
+/// Receives the result at a position of a batch before the batch has ended.
+pub type Early<T> = Box<dyn Fn(usize, Result<T, Unavailable>) + Send + Sync>;
+
+/// See [`Backend::hint`].
+#[derive(Clone, Copy, Debug)]
+pub struct Hint {
+    /// Whether this region is its primary.
+    pub is_local: bool,
+    /// Whether its timeout is as short as that of a lock.
+    pub is_brief: bool,
+}
+
 /// When callers should retry if no leader answered.
 pub(crate) const RETRY_AFTER_MS: u64 = 500;
 
@@ -260,14 +273,36 @@ pub(crate) const SPREAD_MS_MAX: u64 = 10_000;
 
 /// A region, seen from one of its nodes. Answers for every slot by forwarding to leaders.
 pub trait Backend: Send + Sync + 'static {
-    /// Applies writes and returns one result each, in order. Writes to one shard are proposed in the given order as
-    /// one batch, which is never split and is retried as a whole when the leader changes; different shards work in
-    /// parallel. Requests without an origin get a request id. A leader that is busy is waited for; the call gives up
-    /// [`REQUEST_TIMEOUT`] after a leader last answered anything.
+    /// Applies writes and returns one result each, in order. Writes that share a key take effect in the given order; without other
+    /// regions, so do all writes to one shard. Requests without an origin get a request id. A leader that is busy is waited for; the
+    /// call gives up [`REQUEST_TIMEOUT`] after a leader last answered anything.
     fn write(&self, commands: Vec<Command>) -> BoxFuture<'static, Vec<Result<Outcome, Unavailable>>>;
 
     /// Linearizable reads; one result each, in order.
     fn read(&self, reads: Vec<Read>) -> BoxFuture<'static, Vec<Result<Answer, Unavailable>>>;
+
+    /// As [`Self::write`]. While some writes wait for other regions, the results of the others may be passed to `early` too.
+    fn write_reporting(&self, commands: Vec<Command>, _early: Early<Outcome>) -> BoxFuture<'static, Results<Outcome>> {
+        self.write(commands)
+    }
+
+    /// The same for reads.
+    fn read_reporting(&self, reads: Vec<Read>, _early: Early<Answer>) -> BoxFuture<'static, Results<Answer>> {
+        self.read(reads)
+    }
+
+    /// As [`Self::read`], but the answers show all writes of a transaction or none.
+    fn read_atomically(&self, reads: Vec<Read>) -> BoxFuture<'static, Results<Answer>> {
+        self.read(reads)
+    }
+
+    /// What this node's replica says about a key, if it has a record. It may be out of date.
+    fn hint(&self, _key: &Key) -> Option<Hint> {
+        None
+    }
+
+    /// Names who runs the programs that other regions send.
+    fn set_interpreter(&self, _interpreter: Weak<dyn programs::Interpreter>) {}
 
     /// One write.
     fn write_one(&self, command: Command) -> BoxFuture<'static, Result<Outcome, Unavailable>> {

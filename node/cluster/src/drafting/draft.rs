@@ -21,6 +21,8 @@ pub struct Draft {
     /// Those that were used.
     used: BTreeSet<Key>,
     steps: Vec<(Key, Op)>,
+    /// Whether a delete is written even if it finds nothing: a silent region may have the session, or lack an earlier attempt.
+    pub keeps_deletes: bool,
 }
 
 /// What was changed, and what that went by.
@@ -35,7 +37,15 @@ impl Draft {
     /// A draft without sessions, in which it stays `now`.
     pub fn new(region: RegionId, now: Stamp) -> Self {
         let state = State::transient(region, []);
-        Self { state, region, now, versions: BTreeMap::new(), used: BTreeSet::new(), steps: Vec::new() }
+        Self {
+            state,
+            region,
+            now,
+            versions: BTreeMap::new(),
+            used: BTreeSet::new(),
+            steps: Vec::new(),
+            keeps_deletes: false,
+        }
     }
 
     /// Adds a session as the region has it, or that there is none. What is here already stays.
@@ -81,6 +91,7 @@ impl Draft {
         let (key, op) = (command.key.clone(), command.op.clone());
         let (outcome, has_changed) = self.apply(command);
         match op {
+            Op::Destroy if self.keeps_deletes => self.steps.push((key, op)),
             _ if !has_changed => {}
             Op::Exec { steps, .. } => self.steps.extend(steps),
             op => self.steps.push((key, op)),

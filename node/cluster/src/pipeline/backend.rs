@@ -2,9 +2,10 @@
 
 use super::{Pipeline, encode::Known, reply::Reply};
 use crate::backend::{
-    Backend, Read, Results, Topology, Unavailable,
+    Backend, Early, Hint, Read, Results, Topology, Unavailable,
     admit::Admission,
     bulk::{BulkOperation, BulkOutcome},
+    programs::Interpreter,
     subscribers::Subscribers,
     turn::Turn,
 };
@@ -16,16 +17,40 @@ use sojourn_core::{
     control::ControlState,
     region::{RegionCommand, RegionOutcome, RegionState},
 };
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use tokio::sync::broadcast;
 
 impl Backend for Pipeline {
     fn write(&self, commands: Vec<Command>) -> BoxFuture<'static, Results<Outcome>> {
-        Box::pin(self.clone().run_writes(commands))
+        Box::pin(self.clone().run_writes(commands, None))
+    }
+
+    fn write_reporting(&self, commands: Vec<Command>, early: Early<Outcome>) -> BoxFuture<'static, Results<Outcome>> {
+        Box::pin(self.clone().run_writes(commands, Some(early)))
     }
 
     fn read(&self, reads: Vec<Read>) -> BoxFuture<'static, Results<Answer>> {
-        Box::pin(self.clone().run_reads(reads))
+        Box::pin(self.clone().run_reads(reads, false, None))
+    }
+
+    fn read_reporting(&self, reads: Vec<Read>, early: Early<Answer>) -> BoxFuture<'static, Results<Answer>> {
+        Box::pin(self.clone().run_reads(reads, false, Some(early)))
+    }
+
+    fn read_atomically(&self, reads: Vec<Read>) -> BoxFuture<'static, Results<Answer>> {
+        Box::pin(self.clone().run_reads(reads, true, None))
+    }
+
+    fn hint(&self, key: &Key) -> Option<Hint> {
+        let host = &self.codec.store.host;
+        let held = host.shards.get(host.agreed()?.slots.shard(key.slot()))?;
+        held.group.machine().audit(|state| {
+            state.record(key).map(|record| Hint { is_local: state.orders(key, record), is_brief: record.is_brief() })
+        })
+    }
+
+    fn set_interpreter(&self, interpreter: Weak<dyn Interpreter>) {
+        *self.codec.store.programs.interpreter.lock() = Some(interpreter);
     }
 
     fn turn(&self, slot: Slot, is_contended: bool) -> BoxFuture<'static, Option<Turn>> {

@@ -13,6 +13,7 @@ pub mod encode;
 pub mod memory_guard;
 pub mod migrating_rename;
 pub mod migration;
+mod programs;
 pub mod propose;
 pub(crate) mod pubsub;
 pub(crate) mod remote_requests;
@@ -23,13 +24,14 @@ pub mod shard_report;
 pub mod store;
 
 use crate::{
-    backend::{Read, Results},
+    backend::{Early, Read, Results, only},
     routing::ForwardScope,
 };
 use encode::{Codec, writes::needs_codec};
 use reply::{Observer, Reply};
 use sojourn_core::{Answer, Command, Outcome};
 use std::sync::Arc;
+use store::Store;
 
 /// A region as clients know it, seen from one of its nodes. Cheap to clone.
 #[derive(Clone)]
@@ -49,20 +51,35 @@ impl Pipeline {
         Self { observer: Some(Arc::new(observer)), ..self }
     }
 
-    async fn run_writes(self, mut commands: Vec<Command>) -> Results<Outcome> {
+    async fn run_writes(self, mut commands: Vec<Command>, early: Option<Early<Outcome>>) -> Results<Outcome> {
         let (codec, reply) = (&self.codec, Reply::to_writes(self.observer.as_deref(), &commands));
-        let outcomes = if needs_codec(&codec.store.host.region(), &mut commands) {
+        let Store { host, migration, route, .. } = &codec.store;
+        let outcomes = if needs_codec(&host.region(), &mut commands) {
             Box::pin(Self::new(codec.clone()).write_encoded(commands)).await
+        } else if migration.takes_writes(&commands) {
+            reply.decode_outcomes(codec, 0, Box::pin(migration.write(ForwardScope::World, commands)).await)
         } else {
-            reply.decode_outcomes(codec, codec.store.migration.route_writes(ForwardScope::World, commands).await)
+            let early = early
+                .as_ref()
+                .map(|early| |at, outcome| early(at, only(reply.decode_outcomes(codec, at, vec![outcome]))));
+            let early = early.as_ref().map(|early| early as _);
+            reply.decode_outcomes(codec, 0, route.write_reporting(ForwardScope::World, commands, early).await)
         };
         reply.finish_writes(&codec.store, &outcomes).await;
         outcomes
     }
 
-    async fn run_reads(self, reads: Vec<Read>) -> Results<Answer> {
+    async fn run_reads(self, reads: Vec<Read>, is_atomic: bool, early: Option<Early<Answer>>) -> Results<Answer> {
         let (codec, mut reply) = (&self.codec, Reply::to_reads(self.observer.as_deref(), &reads));
-        let answers = reply.decode_answers(codec, codec.store.migration.route_reads(reads).await);
+        let Store { migration, route, .. } = &codec.store;
+        let answers = if migration.takes_reads(&reads) {
+            Box::pin(migration.read(reads)).await
+        } else {
+            let early =
+                early.as_ref().map(|early| |at, answer| early(at, only(reply.decode_answers(codec, at, vec![answer]))));
+            route.read_reporting(reads, is_atomic, early.as_ref().map(|early| early as _)).await
+        };
+        let answers = reply.decode_answers(codec, 0, answers);
         reply.finish(&answers, |_| false);
         answers
     }

@@ -113,8 +113,12 @@ impl RemoteRequests {
         }
         self.note_writes(region, &commands);
         let migration = self.store.migration.clone();
+        let is_program = matches!(commands.first(), Some(Command { op: Op::Run { .. }, .. }));
+        let pipeline = is_program.then(|| self.store.route.codec.upgrade().map(super::Pipeline::new)).flatten();
         self.store.propose.forwarded.push(reply.raw.served("write").run(async move {
-            let written = if is_migrating {
+            let written = if let Some(pipeline) = pipeline {
+                Box::pin(pipeline.run_programs(region, commands)).await
+            } else if is_migrating {
                 Box::pin(migration.write_for(region, commands)).await
             } else {
                 migration.route_writes(ForwardScope::For(region), commands).await

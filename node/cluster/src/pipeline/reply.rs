@@ -89,19 +89,20 @@ impl<'a> Reply<'a> {
         Self::new(observer, vec![Asked { kind: kind_of_op(op), key: None, steps: Vec::new() }])
     }
 
-    pub fn decode_outcomes(&self, codec: &Codec, outcomes: Results<Outcome>) -> Results<Outcome> {
+    /// Decodes the results from position `first` on.
+    pub fn decode_outcomes(&self, codec: &Codec, first: usize, outcomes: Results<Outcome>) -> Results<Outcome> {
         let known = LazyCell::new(|| Known::of(codec));
         let decode = |(outcome, asked): (Result<Outcome, Unavailable>, &Asked)| match outcome? {
             outcome if !may_have_contents(&outcome) => Ok(outcome),
             outcome if asked.steps.is_empty() => known.open_outcome(asked.key.as_slice(), outcome),
             outcome => known.open_outcome(&asked.steps, outcome),
         };
-        outcomes.into_iter().zip(&self.asked).map(decode).collect()
+        outcomes.into_iter().zip(&self.asked[first..]).map(decode).collect()
     }
 
-    pub fn decode_answers(&self, codec: &Codec, mut answers: Results<Answer>) -> Results<Answer> {
+    pub fn decode_answers(&self, codec: &Codec, first: usize, mut answers: Results<Answer>) -> Results<Answer> {
         let known = LazyCell::new(|| Known::of(codec));
-        for (result, asked) in answers.iter_mut().zip(&self.asked) {
+        for (result, asked) in answers.iter_mut().zip(&self.asked[first..]) {
             if let (Ok(answer), Some(key)) = (&mut *result, &asked.key)
                 && has_encoded_values(answer)
                 && let Some(forms) = known.forms(key.namespace())
@@ -129,7 +130,7 @@ impl<'a> Reply<'a> {
     /// The same for writes. Also reports the sessions that were too large.
     pub async fn finish_writes(mut self, store: &Store, outcomes: &Results<Outcome>) {
         let Some((observer, _)) = self.observed else { return };
-        self.finish(outcomes, |outcome| matches!(outcome, Outcome::Refused(_)));
+        self.finish(outcomes, |outcome| matches!(outcome, Outcome::Refused(refusal) if *refusal != Refusal::Deferred));
         for (asked, outcome) in self.asked.iter().zip(outcomes) {
             if let (Some(key), Ok(Outcome::Refused(Refusal::TooLarge { bytes, largest, .. }))) = (&asked.key, outcome)
                 && observer.wants_refused_save()

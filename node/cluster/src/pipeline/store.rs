@@ -45,6 +45,7 @@ pub struct Store {
     pub(crate) route: Arc<ShardRouter>,
     pub(crate) propose: Arc<ShardLeader>,
     pub(crate) pubsub: Arc<PubSub>,
+    pub(super) programs: Arc<super::programs::Programs>,
     metadata: Arc<Metadata>,
 }
 
@@ -55,7 +56,7 @@ impl Store {
         let route = Arc::new(ShardRouter::new(host.clone(), propose.clone(), request_ids, codec));
         let migration = Arc::new(MigrationRouter::new(host.clone(), route.clone()));
         let pubsub = Arc::new(PubSub::new(host.clone()));
-        Self { host, admit: Arc::default(), migration, route, propose, pubsub, metadata }
+        Self { host, admit: Arc::default(), migration, route, propose, pubsub, programs: Arc::default(), metadata }
     }
 
     pub(crate) fn serve(&self, handlers: &mut Handlers) {

@@ -62,7 +62,7 @@ impl RegionDrain {
         held: &Arc<Shard>,
         batch: Vec<LeavingSession>,
     ) -> Result<usize, WriteError> {
-        batch.iter().try_for_each(|leaving| router.check_witnesses(held, &leaving.key))?;
+        batch.iter().try_for_each(|leaving| router.check_witnesses(held, &leaving.key, leaving.to))?;
         let (mut left, mut last) = (0, BTreeMap::new());
         for entry in batch.chunk_by(|one, next| one.entry == next.entry) {
             for LeavingSession { key, to, .. } in self.release_entry(held, entry).await? {

@@ -3,12 +3,12 @@
 //! They move to the client's region if it has one of them, so data follows its user. A key that is being written cannot move, so the
 //! others move to it: a shared index stays where it is.
 
-use super::{ARRIVE_TIMEOUT, ForwardScope, OrderedBy, SessionRouter, not_proposed, waits::WaitReason};
+use super::{ARRIVE_TIMEOUT, ForwardScope, SessionRouter, not_proposed, waits::WaitReason};
 use crate::{backend::only, shards::Shard};
 use futures::future::try_join_all;
 use sojourn_consensus::shard::WriteError;
-use sojourn_core::{Command, Key, Life, Op, Outcome, Projection, Refusal, RegionId, Version};
-use std::{collections::BTreeMap, time::Duration};
+use sojourn_core::{Command, Key, Life, Op, Outcome, Refusal, RegionId, Version, request_routing::Primaries};
+use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// For how long moves are begun. They take some round trips, which have to fit into the request's timeout.
@@ -19,9 +19,6 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// How many operations are tried for a key, which may have ended, been created or been changed since it was seen.
 const GUESSES_MAX: usize = 4;
-
-/// The primary of each key of a command that has a record somewhere.
-pub(super) type Primaries = BTreeMap<Key, RegionId>;
 
 /// What became of a key that was to move.
 pub(super) enum Moved {
@@ -34,30 +31,6 @@ pub(super) enum Moved {
 }
 
 impl SessionRouter {
-    /// Whether a command with these primaries needs [`Self::colocate`].
-    pub(super) fn is_scattered(&self, command: &Command, primaries: &Primaries) -> bool {
-        primaries.values().min() != primaries.values().max() && self.moves_keys(&command.key)
-    }
-
-    /// Finds the primaries of a command's keys.
-    pub(super) async fn primaries(&self, held: &Shard, command: &Command) -> Result<Primaries, WriteError> {
-        let mut keys = Vec::new();
-        command.push_keys(&mut keys);
-        let found = keys.into_iter().map(|key| async move {
-            let region = match self.place(held, key) {
-                OrderedBy::Here => Some(self.here),
-                OrderedBy::Away(region) => Some(self.once_arrived(held, key, region).await?),
-                OrderedBy::Unknown => {
-                    self.find(held, key, &Projection::Summary, false).await?.map(|(region, _)| region)
-                }
-                OrderedBy::Astray(_) => return Err(WriteError::NotLeader),
-                OrderedBy::Nobody(home) => return Err(WriteError::NotActing(home)),
-            };
-            Ok(region.map(|region| (key.clone(), region)))
-        });
-        Ok(try_join_all(found).await?.into_iter().flatten().collect())
-    }
-
     /// Moves keys until they have one primary, and returns it. The versions that `command` watches are updated, since a move is no
     /// change to its client.
     pub(super) async fn colocate(

@@ -6,7 +6,7 @@
 
 use super::SessionRouter;
 use crate::shards::Shard;
-use sojourn_consensus::shard::{WriteBatch, WriteError};
+use sojourn_consensus::shard::WriteBatch;
 use sojourn_core::{Bug, RegionId, control::Phase};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -41,19 +41,6 @@ impl SessionRouter {
             sleep(PAUSE).await;
         }
         waits
-    }
-
-    /// Tries something that writes nothing until a failback is no longer in its way.
-    pub(super) async fn patiently<T, F>(&self, began: Instant, attempt: impl Fn() -> F) -> Result<T, WriteError>
-    where
-        F: Future<Output = Result<T, WriteError>>,
-    {
-        loop {
-            match attempt().await {
-                Err(WriteError::NotActing(home)) if self.pause_for_failback(home, began).await => {}
-                done => return done,
-            }
-        }
     }
 
     /// Whether a batch could be applied here during a failback and refused nevertheless: the shard is about to act, or has no

@@ -4,7 +4,7 @@
 //! Nobody orders them meanwhile. Requests for them wait until the new region says that it orders them. Before that it
 //! may not even know them, and a write there would create another session.
 
-use super::{ARRIVE_TIMEOUT, SessionRouter};
+use super::{SessionRouter, view::is_partial};
 use crate::shards::Shard;
 use parking_lot::Mutex;
 use sojourn_consensus::shard::WriteError;
@@ -56,24 +56,10 @@ impl SessionRouter {
         let record = sessions.record(key)?;
         let travelled = record.version.home_epoch;
         let matters = || record.life == Life::Live || sessions.audit(|state| state.is_tombstone_in_transit(key));
-        (record.is_frozen() || travelled > 0 && matters() && !self.in_transit.has(key, travelled))
+        // The region that created a session has a record of it, and turns requests away until it is back.
+        let is_known_there = || record.incarnation.region == record.home && !is_partial(held, key);
+        (record.is_frozen() || travelled > 0 && !is_known_there() && matters() && !self.in_transit.has(key, travelled))
             .then_some(record.home)
-    }
-
-    /// The region that orders a session which the local copy places at `region`: once it has arrived, if it is moving.
-    pub(super) async fn once_arrived(&self, held: &Shard, key: &Key, region: RegionId) -> Result<RegionId, WriteError> {
-        let Some(home) = self.on_its_way(held, key) else { return Ok(region) };
-        self.wait_for_arrival(held, home, key, Instant::now() + ARRIVE_TIMEOUT).await
-    }
-
-    /// The home region that a session is still moving to, if the answer of the region that should order it points to
-    /// that.
-    pub(crate) fn still_to_come(&self, held: &Shard, key: &Key, answer: &Answer) -> Option<RegionId> {
-        match answer {
-            Answer::Elsewhere(home) | Answer::EndedElsewhere(home) => Some(*home),
-            Answer::Seen { token: None, .. } => self.on_its_way(held, key),
-            _known => None,
-        }
     }
 
     /// Waits up to `time` for a key that is moving to this region. Asking its old primary would take a round trip each time.

@@ -1,30 +1,31 @@
-//! Routes requests for sessions that another region may order.
+//! Executes the steps that [`sojourn_core::request_routing`] plans, at the leader of a shard.
 //!
-//! A shard's leader decides for all nodes of its region. Requests go to the region that acts for the session's home
-//! region, and are refused while that role changes hands, unless that is planned (`failbacks`). A read is answered from the local copy instead, if that is
-//! fresh enough. A session that is unknown here counts as missing only after the other regions were asked, because it
-//! may be so new that its copy has not arrived yet. `strong` namespaces rely on leases instead of freshness (`key_leases`).
+//! `view` is the planner's input, and `reads` and `writes` are its two loops. The other modules carry out one step each: `local_writes`,
+//! `forwarding`, `lookups`, `key_leases` (recalls), `colocation` and `in_transit` (moves), and `confirmations`.
 
-mod areas;
 mod colocation;
-pub(crate) mod extensions;
+mod confirmations;
+mod extensions;
 mod failbacks;
 pub(crate) mod follow_user;
+mod forwarding;
 pub(crate) mod in_transit;
 pub(crate) mod key_leases;
-mod logouts;
+pub(crate) mod local_writes;
 pub(crate) mod lookups;
 mod move_commits;
 pub(crate) mod reads;
 mod remote_regions;
-mod reused_ids;
 pub(crate) mod rollback_fence;
 mod rounds;
+pub(crate) mod snapshots;
+mod view;
 pub mod waits;
 pub(crate) mod writes;
 
 pub use crate::rpc::region_client::Asked;
 pub use remote_regions::RemoteRegions;
+pub(crate) use view::LeaderView;
 
 use crate::{
     backend::{Results, Unavailable, moving::migration},
@@ -42,8 +43,9 @@ use sojourn_consensus::{
 };
 use sojourn_core::{
     Bug, Command, Key, Outcome, RegionId, Slot,
-    control::ControlState,
+    control::{ControlState, Region},
     migration::Phase,
+    minted_ids::Provenance,
     region::RegionState,
     region_drain::takes_in,
     request_routing::{Hints, OrderedBy, primary, route, route_home},
@@ -61,6 +63,9 @@ use waits::WaitCounts;
 /// How long a request waits for a session that is moving to another home region.
 const ARRIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// For how long a request follows a key that keeps moving: a little less than its client waits.
+const REQUEST_DEADLINE: Duration = Duration::from_secs(4);
+
 /// The format since which keys move because a request needs that.
 const KEYS_MOVE_SINCE: u8 = 12;
 
@@ -69,6 +74,8 @@ const KEYS_MOVE_SINCE: u8 = 12;
 pub enum ForwardScope {
     /// To the region that orders the session, whichever that is.
     World,
+    /// Not at all. A client's commands that would wait for another region are refused as deferred.
+    Immediate,
     /// Not beyond this region.
     Region,
     /// The same, because the given region has sent it here.
@@ -76,6 +83,11 @@ pub enum ForwardScope {
 }
 
 impl ForwardScope {
+    /// Whether the request is a client's of this region.
+    pub(crate) fn is_of_client(self) -> bool {
+        matches!(self, Self::World | Self::Immediate)
+    }
+
     /// The other region that gets the answer.
     pub(crate) fn caller(self) -> Option<RegionId> {
         if let Self::For(region) = self { Some(region) } else { None }
@@ -136,7 +148,7 @@ impl SessionRouter {
     }
 
     /// Whether keys may move because a request needs that. Not during a store migration, which decides where they are.
-    fn moves_keys(&self, key: &Key) -> bool {
+    pub(crate) fn moves_keys(&self, key: &Key) -> bool {
         self.written.now() >= KEYS_MOVE_SINCE && migration(&self.agreed.machine().now(), Some(key)).is_none()
     }
 
@@ -152,6 +164,22 @@ impl SessionRouter {
             let home = held.group.machine().record(key).map_or(self.here, |record| record.home);
             let acts = held.group.machine().acts_for(home);
             (acts && self.acting(home, key) != Some(self.here)).then_some(home)
+        })
+    }
+
+    /// The home region that an id states, if it was minted.
+    pub(crate) fn minted_in(&self, key: &Key) -> Option<RegionId> {
+        match self.agreed.machine().now().provenance(key.namespace(), key.id()) {
+            Provenance::Minted(minted) => Some(minted.region),
+            Provenance::Foreign | Provenance::Forged => None,
+        }
+    }
+
+    /// Whether a session's namespace refuses requests between this region and another one.
+    pub(crate) fn refuses(&self, key: &Key, other: RegionId) -> bool {
+        self.world.borrow().as_ref().is_some_and(|world| {
+            let refuses = world.namespaces.get(&key.namespace()).is_some_and(|known| known.policy.refuses_abroad());
+            refuses && !world.residency.is_same_area(self.here, other)
         })
     }
 
@@ -229,7 +257,7 @@ impl SessionRouter {
     pub(crate) fn is_out_of_reach(&self, home: RegionId, key: &Key) -> bool {
         let world = self.world.borrow();
         let home = world.as_ref().and_then(|world| Some((world, world.regions.get(&home)?)));
-        home.is_some_and(|(world, home)| areas::is_out_of_reach(world, home, key))
+        home.is_some_and(|(world, home)| is_out_of_reach(world, home, key))
     }
 
     /// Checks that an answer from another region may still be passed on: this node has to lead the shard, and the
@@ -249,7 +277,7 @@ impl SessionRouter {
     fn orphaned(&self, key: &Key) -> Vec<(RegionId, bool)> {
         let world = self.world.borrow();
         let Some(world) = world.as_ref() else { return Vec::new() };
-        let homes = world.regions.values().map(|home| (home, areas::is_out_of_reach(world, home, key)));
+        let homes = world.regions.values().map(|home| (home, is_out_of_reach(world, home, key)));
         let orphaned = homes.filter(|(home, lasts)| *lasts || home.acting(key.slot()).is_none());
         orphaned.map(|(home, lasts)| (home.id, lasts)).collect()
     }
@@ -269,4 +297,9 @@ fn not_proposed(home: RegionId, error: &Unavailable) -> WriteError {
         | Unavailable::OldStore { .. }
         | Unavailable::Refused(_) => WriteError::HomeAway(home),
     }
+}
+
+/// Whether nobody serves sessions of a home region like this one until a region of its area is back.
+fn is_out_of_reach(world: &ControlState, home: &Region, key: &Key) -> bool {
+    world.is_heirless(home) || world.residency.stays(key.namespace()) && world.is_closed(home)
 }

@@ -7,7 +7,9 @@
 use super::SessionRouter;
 use crate::shards::{Shard, geo_acks::RequiredAcks};
 use sojourn_consensus::shard::{WriteBatch, WriteError};
-use sojourn_core::{Bug, Command, Key, Life, Op, Record, RegionId, State, state::PendingMove};
+use sojourn_core::{
+    Bug, Command, Key, Life, Op, Record, RegionId, State, request_routing::MoveQuorum, state::PendingMove,
+};
 use sojourn_storage::env::spawn;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -45,15 +47,15 @@ impl SessionRouter {
     /// the session until the missing region is back or has been failed over.
     ///
     /// # Errors
-    /// A witness does not follow the shard, or a change of residency is in progress.
-    pub(crate) fn check_witnesses(&self, held: &Shard, key: &Key) -> Result<(), WriteError> {
+    /// Too few witnesses follow the shard, or a change of residency is in progress.
+    pub(crate) fn check_witnesses(&self, held: &Shard, key: &Key, to: RegionId) -> Result<(), WriteError> {
         let is_served = |record: &Arc<Record>| record.life == Life::Live && held.group.machine().acts_for(record.home);
         let record = held.group.machine().record(key).filter(is_served);
         let Some(record) = record.filter(|_| self.written.now() >= TWO_PHASES_SINCE) else { return Ok(()) };
         let witnesses = held
             .group
             .machine()
-            .audit(|state| self.witnesses(state, key, record.home))
+            .audit(|state| self.witnesses(state, key, (record.home, to)))
             .ok_or(WriteError::NotActing(record.home))?;
         absent_witness(held, key, &witnesses).map_or(Ok(()), |region| Err(WriteError::HomeAway(region)))
     }
@@ -70,8 +72,12 @@ impl SessionRouter {
                 let _sent_at_once = held.geo_acks.begin();
                 let announced = log(held, &moves, |pending| Op::AnnounceMove { pending }).await?;
                 if !self.plants.has(Bug::MovesWithoutWitnesses) {
-                    let slots = moves.iter().map(|(key, _)| key.slot()).collect();
-                    held.geo_acks.wait(RequiredAcks::all_of(witnesses, slots), announced).await?;
+                    let slots = BTreeSet::from_iter(moves.iter().map(|(key, _)| key.slot()));
+                    let MoveQuorum { witnesses, count, destination } = witnesses;
+                    held.geo_acks
+                        .wait(RequiredAcks::all_of(destination.into_iter().collect(), slots.clone()), announced)
+                        .await?;
+                    held.geo_acks.wait(RequiredAcks::some_of(count, witnesses, slots), announced).await?;
                 }
                 // Under another rule of residency, a witness confirms an announcement that it was not sent.
                 if held.group.machine().residency().version != rule {
@@ -79,17 +85,17 @@ impl SessionRouter {
                 }
                 // The destination knows nothing of the leases that this shard has granted.
                 let keys = Vec::from_iter(moves.iter().map(|(key, _)| key));
-                self.recall_outdated(held, keys, None).await?;
+                self.recall_outdated(held, &keys, None).await?;
                 log(held, &moves, |pending| Op::CommitMove { pending }).await?;
             }
         }
         Ok(())
     }
 
-    /// The next moves whose witnesses all follow the shard, by their witnesses.
-    fn next_batches(&self, held: &Shard, state: &State) -> BTreeMap<BTreeSet<RegionId>, Moves> {
+    /// The next moves for which enough witnesses follow the shard, by their witnesses.
+    fn next_batches(&self, held: &Shard, state: &State) -> BTreeMap<MoveQuorum, Moves> {
         let ready = state.pending_moves().filter_map(|(key, pending)| {
-            let witnesses = self.witnesses(state, key, pending.home)?;
+            let witnesses = self.witnesses(state, key, (pending.home, state.record(key)?.next_home()))?;
             absent_witness(held, key, &witnesses).is_none().then_some((witnesses, key, pending))
         });
         let (mut batches, mut bytes) = (BTreeMap::<_, Moves>::new(), 0);
@@ -104,16 +110,16 @@ impl SessionRouter {
     }
 
     /// `None` if this node has no control state yet, or while a change of residency is in progress.
-    fn witnesses(&self, state: &State, key: &Key, home: RegionId) -> Option<BTreeSet<RegionId>> {
+    fn witnesses(&self, state: &State, key: &Key, (home, to): (RegionId, RegionId)) -> Option<MoveQuorum> {
         let world = self.world.borrow();
         let world = world.as_ref().filter(|world| world.residency.version == state.residency().version)?;
-        let witnesses = || world.move_witnesses(self.here, home, key.namespace());
+        let witnesses = || MoveQuorum::new(world, self.here, (home, to), key.namespace());
         world.move_blocker(home, key.namespace()).is_none().then(witnesses)
     }
 }
 
-fn absent_witness(held: &Shard, key: &Key, witnesses: &BTreeSet<RegionId>) -> Option<RegionId> {
-    witnesses.iter().copied().find(|region| !held.geo_acks.is_followed(*region, key.slot()))
+fn absent_witness(held: &Shard, key: &Key, witnesses: &MoveQuorum) -> Option<RegionId> {
+    witnesses.lacking(|region| held.geo_acks.is_followed(region, key.slot()))
 }
 
 /// Logs one operation for each move in one entry, and returns its index.

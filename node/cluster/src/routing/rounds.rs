@@ -4,7 +4,7 @@
 //! Regions that were failed over are asked too, since this node may not have heard of their failback yet. If none has a record of the
 //! key, not even a replica, it is missing whoever is primary for what. So a failover does not delay new logins.
 
-use super::{SessionRouter, areas::is_partial, key_leases::take_lease, reads::Searched};
+use super::{SessionRouter, key_leases::take_lease, lookups::Searched, view::is_partial};
 use crate::{backend::Unavailable, shards::Shard};
 use futures::{
     future::FutureExt,
@@ -81,7 +81,8 @@ impl SessionRouter {
         let mut round = self.run_round(held, (key, projection), has_seen, intent).await;
         let answered = round.answered();
         let answers = std::mem::take(&mut round.answers).into_iter().collect();
-        let searched = self.evaluate(held, (key, projection), has_seen, (orphaned, answers)).await?;
+        let mut searched = self.evaluate(held, (key, projection), has_seen, (orphaned, answers)).await?;
+        searched.is_partial |= answered.len() < round.asked.len();
         match (request, &searched.found) {
             (Some((_, ticket)), Some((region, Answer::Seen { token, .. }))) => {
                 let is_leased = token.is_some() && round.grants.get(region).is_some_and(BTreeSet::is_empty);
@@ -207,18 +208,5 @@ impl SessionRouter {
             regions.retain(|id| world.regions.get(id).is_none_or(|region| region.is_waited_for()) || is_primary(id));
         }
         regions
-    }
-
-    /// Whether a key that is unknown here was missing everywhere at most a second ago.
-    pub(super) fn is_missing_in_fresh_replicas(&self, held: &Shard, key: &Key) -> bool {
-        let (Some(copies), Some(world)) = (held.updated_staleness(), self.world.borrow().clone()) else { return false };
-        let is_fresh = |home: &RegionId| {
-            !held.group.machine().lacks(*home)
-                && self.acting(*home, key).is_some_and(|primary| {
-                    primary == self.here
-                        || copies.acts_for(primary, *home, key.slot()) && copies.answers_for(primary, key)
-                })
-        };
-        !is_partial(held, key) && !self.reads_at_home(key) && world.regions.keys().all(is_fresh)
     }
 }

@@ -104,6 +104,12 @@ pub const REBUILD_MARK: Call<Plain<(GroupName, NodeId)>, Plain<RebuildMark>> = C
 /// The caller has no memory for new sessions.
 pub const MEMORY_FULL: Call<Empty> = Call::new(37).untagged();
 
+/// As [`WRITE`], but commands that would wait for another region are refused as deferred.
+pub const WRITE_IMMEDIATE: Call<ShardWrites, FromLeader<Vec<Outcome>>> = Call::new(38).since(13);
+
+/// As [`READ`], without the answers that would wait for another region.
+pub const READ_IMMEDIATE: Call<ShardReads, FromLeader<Vec<Option<Answer>>>> = Call::new(39).since(13);
+
 /// A published message: namespace, channel, message.
 pub type Published = (sojourn_core::NamespaceId, (Box<[u8]>, Box<[u8]>));
 

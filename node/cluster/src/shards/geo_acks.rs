@@ -7,9 +7,9 @@
 
 use parking_lot::Mutex;
 use sojourn_consensus::shard::{WriteBatch, WriteError};
-use sojourn_core::{NodeId, Outcome, RegionId, Slot, region::RegionState, residency::Residency};
+use sojourn_core::{Key, NodeId, Outcome, RegionId, Slot, region::RegionState, residency::Residency};
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -21,6 +21,9 @@ use tokio::{sync::oneshot, time::timeout};
 /// How long a write waits for other regions. Nodes that forwarded it look for another leader after two seconds of
 /// silence.
 pub(crate) const WAIT_MAX: Duration = Duration::from_millis(1_500);
+
+/// Of how many streams that have ended the last position is kept.
+const ENDED_STREAMS_MAX: usize = 32;
 
 /// A stream to another region: the node that follows, and the stream's number there.
 pub type StreamId = (NodeId, u64);
@@ -45,27 +48,19 @@ pub(crate) struct RequiredAcks {
 impl RequiredAcks {
     /// Each of these regions, in these slots.
     pub fn all_of(regions: BTreeSet<RegionId>, slots: BTreeSet<Slot>) -> Self {
-        Self { slots, regions: u16::try_from(regions.len()).unwrap_or(u16::MAX), among: Some(regions) }
+        Self::some_of(regions.len(), regions, slots)
     }
 
-    /// Any one of these regions, in each of these slots.
-    pub fn one_of(regions: BTreeSet<RegionId>, slots: BTreeSet<Slot>) -> Self {
-        Self { slots, regions: 1, among: Some(regions) }
+    /// So many of these regions, in each of these slots.
+    pub fn some_of(count: usize, regions: BTreeSet<RegionId>, slots: BTreeSet<Slot>) -> Self {
+        Self { slots, regions: u16::try_from(count).unwrap_or(u16::MAX), among: Some(regions) }
     }
 
-    /// What a batch requires by the policies of its namespaces; `None` if it need not wait.
-    ///
-    /// Two kinds of batches never wait. What a shard does for itself must go on while other regions are away. And
-    /// neither may writes wait that are settled for a region which has returned. That region takes in what became of
-    /// its writes before it calls them settled, and until then it follows no region that acts for it. So two such
-    /// regions would wait for each other.
-    pub fn by(region: &RegionState, batch: &WriteBatch) -> Option<Self> {
-        if !batch.needs_lease() || batch.settles().is_some() {
-            return None;
-        }
+    /// What a write requires by the policies of its keys' namespaces; `None` if it need not wait.
+    pub fn by(region: &RegionState, keys: &[Key]) -> Option<Self> {
         let regions_of = |namespace| region.namespaces.get(&namespace).map_or(0, |found| found.policy.ack_regions);
         let mut wanted = Self { slots: BTreeSet::new(), regions: 0, among: None };
-        for key in batch.keys() {
+        for key in keys {
             let regions = regions_of(key.namespace());
             if regions > 0 {
                 wanted.regions = wanted.regions.max(regions);
@@ -75,9 +70,15 @@ impl RequiredAcks {
         (wanted.regions > 0).then_some(wanted)
     }
 
-    /// The same for region `here`. Other areas confirm the entry of a session that stays, but do not have it.
-    pub fn within(self, residency: &Residency, here: RegionId, batch: &WriteBatch) -> Self {
-        let stays = batch.keys().iter().any(|key| residency.stays(key.namespace()));
+    /// Whether a batch waits at all. What a shard does for itself must go on while other regions are away. So must reconciliation: a
+    /// returning region follows no acting primary before that, and two of them would wait for each other.
+    pub fn apply_to(batch: &WriteBatch) -> bool {
+        batch.needs_lease() && batch.settles().is_none()
+    }
+
+    /// The requirement for region `here`. Other areas confirm the entry of a session that stays, but do not have it.
+    pub fn within(self, residency: &Residency, here: RegionId, keys: &[Key]) -> Self {
+        let stays = keys.iter().any(|key| residency.stays(key.namespace()));
         let area = || residency.areas.keys().copied().filter(|other| residency.is_same_area(here, *other)).collect();
         Self { among: stays.then(area), ..self }
     }
@@ -112,8 +113,9 @@ impl GeoAcks {
             Some(logged) => logged.index = index,
             None => drop(streams.insert(stream, StreamProgress { region, slots: slots.to_vec(), index })),
         }
-        let logged = waiting
-            .extract_if(..=(index, u64::MAX), |(at, _), (wanted, _)| reached(streams, wanted, *at) >= wanted.regions);
+        let logged = waiting.extract_if(..=(index, u64::MAX), |(at, _), (wanted, _)| {
+            reached(streams.values(), wanted, *at) >= wanted.regions
+        });
         for (_, (_, told)) in logged {
             // Nobody receives this if the write has given up meanwhile.
             let _gone = told.send(());
@@ -122,12 +124,28 @@ impl GeoAcks {
 
     /// Whether a region has a stream of this slot.
     pub(crate) fn is_followed(&self, by: RegionId, slot: Slot) -> bool {
-        reached(&self.known.lock().streams, &RequiredAcks::all_of([by].into(), [slot].into()), 0) > 0
+        reached(self.known.lock().streams.values(), &RequiredAcks::all_of([by].into(), [slot].into()), 0) > 0
     }
 
     /// Forgets a stream that has ended. Its successor reports its progress anew.
     pub fn lose(&self, stream: StreamId) {
-        self.known.lock().streams.remove(&stream);
+        let AckState { streams, ended, .. } = &mut *self.known.lock();
+        let Some(lost) = streams.remove(&stream) else { return };
+        ended.retain(|earlier| {
+            (earlier.region, &earlier.slots) != (lost.region, &lost.slots) || earlier.index > lost.index
+        });
+        ended.push_front(lost);
+        ended.truncate(ENDED_STREAMS_MAX);
+    }
+
+    /// The highest index that as many regions as are wanted are known to have logged, even if they are unreachable now.
+    pub(crate) fn confirmed(&self, wanted: &RequiredAcks) -> u64 {
+        let known = self.known.lock();
+        let all = known.streams.values().chain(&known.ended);
+        let indexes = all.clone().map(|logged| logged.index);
+        indexes.fold(0, |best, index| {
+            if index > best && reached(all.clone(), wanted, index) >= wanted.regions { index } else { best }
+        })
     }
 
     /// Waits until as many regions as are wanted have logged the entry at `index`.
@@ -137,7 +155,7 @@ impl GeoAcks {
     pub(crate) async fn wait(&self, wanted: RequiredAcks, index: u64) -> Result<(), WriteError> {
         let (_waiting, logged) = {
             let mut known = self.known.lock();
-            if reached(&known.streams, &wanted, index) >= wanted.regions {
+            if reached(known.streams.values(), &wanted, index) >= wanted.regions {
                 return Ok(());
             }
             known.last_number += 1;
@@ -149,7 +167,7 @@ impl GeoAcks {
         if timeout(WAIT_MAX, logged).await.is_ok() {
             return Ok(());
         }
-        let reached = reached(&self.known.lock().streams, &wanted, index);
+        let reached = reached(self.known.lock().streams.values(), &wanted, index);
         Err(WriteError::NotCopied { reached })
     }
 }
@@ -169,6 +187,7 @@ impl Drop for Waiting<'_> {
 #[derive(Default)]
 struct AckState {
     streams: BTreeMap<StreamId, StreamProgress>,
+    ended: VecDeque<StreamProgress>,
     /// By the index of the entry, then in the order of arrival.
     waiting: BTreeMap<(u64, u64), (RequiredAcks, oneshot::Sender<()>)>,
     last_number: u64,
@@ -182,12 +201,12 @@ struct StreamProgress {
 }
 
 /// How many of the regions that count have logged the entry at `index`, in all slots that are wanted.
-fn reached(streams: &BTreeMap<StreamId, StreamProgress>, wanted: &RequiredAcks, index: u64) -> u16 {
+fn reached<'a>(streams: impl Iterator<Item = &'a StreamProgress> + Clone, wanted: &RequiredAcks, index: u64) -> u16 {
     let RequiredAcks { slots, among, .. } = wanted;
     let counts = |region: &RegionId| among.as_ref().is_none_or(|among| among.contains(region));
     let covers = |logged: &&StreamProgress, slot: &Slot| logged.slots.iter().any(|(a, b)| (*a..=*b).contains(slot));
     let regions = |slot: &Slot| {
-        let logged = streams.values().filter(|logged| logged.index >= index && covers(logged, slot));
+        let logged = streams.clone().filter(|logged| logged.index >= index && covers(logged, slot));
         logged.map(|logged| logged.region).filter(counts).collect::<BTreeSet<_>>().len()
     };
     let fewest = slots.iter().map(regions).min().unwrap_or_default();
@@ -252,7 +271,8 @@ mod tests {
         let region = RegionState { namespaces: [(namespace.id, namespace)].into(), ..RegionState::default() };
         let waits = |op: Op| {
             let key = Key::new(NamespaceId(0), b"s").expect("an id");
-            RequiredAcks::by(&region, &WriteBatch::new(&[Command::internal(key, op)])).is_some()
+            let batch = WriteBatch::new(&[Command::internal(key, op)]);
+            RequiredAcks::apply_to(&batch) && RequiredAcks::by(&region, batch.keys()).is_some()
         };
         assert!(waits(Op::Destroy));
         assert!(!waits(Op::Settle {

@@ -1,6 +1,6 @@
 //! The shards of which this node holds a replica. They change as the region changes their placement.
 
-mod extensions;
+pub(crate) mod extensions;
 pub mod geo_acks;
 pub mod staleness;
 pub(crate) mod use_counts;
@@ -14,7 +14,11 @@ use sojourn_consensus::{
     trace::{self, Reason},
 };
 use sojourn_core::{
-    Key, Outcome, RegionId, ShardId, Stamp, key_leases::KeyLeases, region::RegionState, state::HomePlace,
+    Key, Outcome, RegionId, ShardId, Stamp,
+    key_leases::KeyLeases,
+    region::RegionState,
+    request_routing::{Contention, Logouts},
+    state::HomePlace,
 };
 use staleness::Staleness;
 use std::{
@@ -48,10 +52,12 @@ pub(crate) struct Shard {
     pub is_committing_moves: AtomicBool,
 }
 
-/// The leases of one shard on this node.
+/// What this node keeps in memory about single keys of a shard.
 pub(crate) struct ShardLeases {
     /// Locked before the shard's state, so that a grant and the check after a write cannot miss each other.
-    pub table: Arc<Mutex<KeyLeases>>,
+    pub table: Mutex<KeyLeases>,
+    pub logouts: Mutex<Logouts>,
+    pub contention: Mutex<Contention>,
     /// Lets one request at a time recall all leases of a region. Many wait for that after a leader change.
     pub recalling_all: BTreeMap<RegionId, tokio::sync::Mutex<()>>,
     pub pruned_ms: AtomicU64,
@@ -78,20 +84,23 @@ impl Shard {
         region: &RegionState,
         batch: WriteBatch,
     ) -> impl Future<Output = Result<Vec<Outcome>, WriteError>> + Send + use<> {
-        self.write_confirmed(region, batch, Vec::new())
+        let (acks, wanted) = (self.geo_acks.clone(), self.acks_of(region, &batch));
+        let wanted = wanted.map(|wanted| (wanted, acks.begin()));
+        let logged = self.log(batch);
+        async move {
+            let (index, outcomes) = logged.await?;
+            if let (Some((wanted, _pending)), Some(index), true) = (wanted, index, may_have_written(&outcomes)) {
+                trace::waiting(Reason::Copies, acks.wait(wanted, index)).await?;
+            }
+            Ok(outcomes)
+        }
     }
 
-    /// The same, and also waits for the confirmations in `wanted`.
-    pub fn write_confirmed(
+    /// The same without waiting for other regions. Also returns the entry's index, if anything was logged.
+    pub fn log(
         &self,
-        region: &RegionState,
         batch: WriteBatch,
-        mut wanted: Vec<RequiredAcks>,
-    ) -> impl Future<Output = Result<Vec<Outcome>, WriteError>> + Send + use<> {
-        let acks = self.geo_acks.clone();
-        let by_policy = RequiredAcks::by(region, &batch);
-        wanted.extend(by_policy.map(|wanted| wanted.within(&self.group.machine().residency(), region.region, &batch)));
-        let pending = (!wanted.is_empty()).then(|| acks.begin());
+    ) -> impl Future<Output = Result<(Option<u64>, Vec<Outcome>), WriteError>> + Send + use<> {
         let (written, group) = (self.proposer.enqueue_at(batch), self.group.clone());
         async move {
             let began = trace::now();
@@ -99,13 +108,19 @@ impl Shard {
             if let (Some(began), Some(index)) = (began, index) {
                 note_write(&group, index, began);
             }
-            if let (Some(_pending), Some(index), true) = (pending, index, may_have_written(&outcomes)) {
-                for wanted in wanted {
-                    trace::waiting(Reason::Copies, acks.wait(wanted, index)).await?;
-                }
-            }
-            Ok(outcomes)
+            Ok((index, outcomes))
         }
+    }
+
+    /// What the `ack` settings require of a batch.
+    pub fn acks_of(&self, region: &RegionState, batch: &WriteBatch) -> Option<RequiredAcks> {
+        self.required_acks(region, batch.keys()).filter(|_| RequiredAcks::apply_to(batch))
+    }
+
+    /// What they require of a write to these keys.
+    pub fn required_acks(&self, region: &RegionState, keys: &[Key]) -> Option<RequiredAcks> {
+        RequiredAcks::by(region, keys)
+            .map(|wanted| wanted.within(&self.group.machine().residency(), region.region, keys))
     }
 
     /// Logs the end of a session that a read did not show because its deadline had passed. This comes before the read

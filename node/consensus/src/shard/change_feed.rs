@@ -172,6 +172,15 @@ impl Sessions {
         (index > 0).then(|| self.feed.lock().changed_after(index)).flatten()
     }
 
+    /// See [`Feed::last_change`].
+    pub fn last_change(&self, key: &Key, index: u64, (oldest, newest): (Stamp, Stamp)) -> Option<u64> {
+        let (applied, last_stamp) = self.audit(|state| (self.applied(), state.last_stamp()));
+        let feed = self.feed.lock();
+        // An entry can be read a moment before the feed has it.
+        let unfed = applied.filter(|applied| *applied > feed.end().index && newest >= last_stamp);
+        unfed.or_else(|| feed.last_change(key, index, (oldest, newest)))
+    }
+
     /// See [`State::digests`](sojourn_core::State::digests).
     pub fn digests(&self, to: RegionId, first: Slot, last: Slot) -> Vec<SlotDigest> {
         self.state.read().digests(to, first, last)

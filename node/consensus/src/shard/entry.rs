@@ -26,8 +26,6 @@ pub struct WriteBatch {
     settles: Option<RegionId>,
     /// See [`WriteBatch::begins_move`].
     begins_move: bool,
-    /// See [`WriteBatch::deletes`].
-    deletes: bool,
     /// See [`WriteBatch::clears`].
     clears: bool,
     /// See [`WriteBatch::bypasses_migration`].
@@ -55,8 +53,6 @@ impl WriteBatch {
         });
         let begins_move = commands.iter().any(|command| command.op.destination().is_some());
         let clears = commands.iter().any(|command| matches!(command.op, Op::Clear { .. }));
-        let mut deletes = false;
-        commands.iter().for_each(|command| command.op.each_step(&command.key, &mut |_, op| deletes |= op.deletes()));
         let count = u32::try_from(commands.len()).unwrap_or(u32::MAX);
         let bypasses_migration = commands.iter().any(|command| command.rules.bypasses_migration);
         Self {
@@ -68,7 +64,6 @@ impl WriteBatch {
             is_patient: false,
             settles,
             begins_move,
-            deletes,
             clears,
             bypasses_migration,
         }
@@ -133,11 +128,6 @@ impl WriteBatch {
     /// Whether the batch freezes a session for a move to another home region, or moves a tombstone there.
     pub fn begins_move(&self) -> bool {
         self.begins_move
-    }
-
-    /// Whether one of its commands or their steps may delete a session.
-    pub fn deletes(&self) -> bool {
-        self.deletes
     }
 
     /// Whether it clears a namespace, and so changes sessions that it does not name.

@@ -55,7 +55,7 @@ pub struct Sessions {
     /// that it had, as long as the region writes for that build.
     written: AtomicU8,
     fragments: Mutex<Fragments>,
-    /// The index of the last applied entry, set before its changes are reported; 0 before the first one.
+    /// The index of the last applied entry, set before its changes can be read; 0 before the first one.
     applied: AtomicU64,
     pub(super) feed: Mutex<Feed>,
     /// Triggered whenever the feed has new changes.
@@ -206,7 +206,6 @@ impl Sessions {
 
     /// Reports changes to watchers, and those that this region ordered also to followers in other regions.
     fn publish_changes(&self, index: u64, stamp: Stamp, mut effects: Vec<Effect>) {
-        self.applied.store(index, Ordering::SeqCst);
         self.turnover.add(stamp, &effects);
         if self.notices.receiver_count() > 0 {
             for (ordinal, Effect { key, event, record, created, .. }) in (0..).zip(effects.iter().cloned()) {
@@ -291,6 +290,7 @@ impl Machine for Sessions {
             if !turned.is_empty() || is_confined {
                 self.feed.lock().note_slot_change(index, turned);
             }
+            self.applied.store(index, Ordering::SeqCst);
             state.unpin_fields();
             self.leased.store(is_leased(&state), Ordering::SeqCst);
             self.cold_fields.make_room(&mut state);

@@ -1,7 +1,7 @@
 //! Which region may create a key. This is mutual exclusion as in Ricart and Agrawala's algorithm, with permissions that are kept
 //! until they are recalled or end.
 
-use super::{Intent, KeyLeases, Ticket};
+use super::{Intent, KeyLeases, Recall, Ticket};
 use crate::{Bug, Key, RegionId};
 
 /// How many local writes are about to create a key.
@@ -13,7 +13,47 @@ pub(super) struct Claims {
     proposed: u32,
 }
 
+/// What a write needs of a key without a live session.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Need {
+    /// It creates the session whatever there was.
+    #[default]
+    Nothing,
+    /// It depends on there being none.
+    Absence,
+    /// It moves the tombstone to this region.
+    Move(RegionId),
+}
+
+/// What has to happen before such a write is proposed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// These leases are recalled.
+    Recall(Vec<Recall>),
+    /// All regions are asked for a reservation.
+    Reserve,
+}
+
 impl KeyLeases {
+    /// What is in the way of a write to a key that has a `tombstone` with this home region, or [is absent](super::is_absent).
+    pub fn obstacle(&self, key: &Key, tombstone: Option<RegionId>, need: Need, now_ms: u64) -> Option<Obstacle> {
+        let recalls: Vec<Recall> = match (tombstone, need) {
+            (None, _) if self.may_create(key, need != Need::Nothing, now_ms) => return None,
+            (None, _) if self.inherited(None, now_ms).next().is_none() => return Some(Obstacle::Reserve),
+            (None, _) => self.inherited(None, now_ms).collect(),
+            (Some(_), Need::Move(_)) if self.plants.has(Bug::LeasedTombstonesMove) => return None,
+            // The next primary knows of no lease but its own.
+            (Some(home), Need::Move(to)) => {
+                self.recalls(key, now_ms, |holder, _| holder != to).chain(self.inherited(Some(home), now_ms)).collect()
+            }
+            // Absence leases may be left from before the tombstone moved here.
+            (Some(_), Need::Absence | Need::Nothing) => {
+                self.recalls(key, now_ms, |_, version| version.is_none()).collect()
+            }
+        };
+        (!recalls.is_empty()).then_some(Obstacle::Recall(recalls))
+    }
+
     /// Whether a write may create a key that is absent here. An unconditional one needs no reservation unless another region may have
     /// had one: it does not depend on what there was.
     pub fn may_create(&self, key: &Key, is_conditional: bool, now_ms: u64) -> bool {

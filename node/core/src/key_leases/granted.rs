@@ -92,17 +92,12 @@ impl KeyLeases {
         caller: Option<RegionId>,
         now_ms: u64,
     ) -> Vec<Recall> {
-        let is_outdated = |grant: &&Grant| {
-            now_ms < grant.until_ms && Some(grant.region) != caller && grant.version.is_some_and(|of| of != current)
-        };
-        let recall = |Grant { region, until_ms, serial, .. }: &Grant| Recall {
-            region: *region,
-            key: Some(key.clone()),
-            until_ms: *until_ms,
-            serial: *serial,
-        };
-        let known = self.grants(key).filter(is_outdated).filter(|_| !self.plants.has(Bug::LeasesAreNotRecalled));
-        known.map(recall).chain(self.inherited(Some(home), now_ms)).collect()
+        let known = self
+            .recalls(key, now_ms, |holder, version| Some(holder) != caller && version.is_some_and(|of| of != current));
+        known
+            .filter(|_| !self.plants.has(Bug::LeasesAreNotRecalled))
+            .chain(self.inherited(Some(home), now_ms))
+            .collect()
     }
 
     /// The leases that a predecessor may have granted on any key, or on a session of this `home`.
@@ -152,15 +147,31 @@ impl KeyLeases {
         }
     }
 
-    /// Whether a key's tombstone may move from `home` to region `to`. That region knows of no lease on it but its own.
-    pub fn may_move_tombstone(&self, key: &Key, (home, to): (RegionId, RegionId), now_ms: u64) -> bool {
-        let is_leased = self.grants(key).any(|grant| now_ms < grant.until_ms && grant.region != to);
-        self.plants.has(Bug::LeasedTombstonesMove) || !is_leased && self.inherited(Some(home), now_ms).next().is_none()
+    /// Whether a write of a session with this `home` would have to recall a lease.
+    pub fn is_shared(&self, key: &Key, home: Option<RegionId>, now_ms: u64) -> bool {
+        self.read_leases_until(key, now_ms).is_some() || self.inherited(home, now_ms).next().is_some()
     }
 
-    /// Whether another region may hold an absence lease on a key, as after its tombstone has moved here.
-    pub fn is_leased_as_absent(&self, key: &Key, now_ms: u64) -> bool {
-        self.grants(key).any(|grant| now_ms < grant.until_ms && grant.version.is_none())
+    /// When the last valid read lease on a key ends.
+    pub(super) fn read_leases_until(&self, key: &Key, now_ms: u64) -> Option<u64> {
+        self.recalls(key, now_ms, |_, version| version.is_some()).map(|recall| recall.until_ms).max()
+    }
+
+    /// The valid leases on a key that `select` picks by holder and version.
+    pub(super) fn recalls(
+        &self,
+        key: &Key,
+        now_ms: u64,
+        select: impl Fn(RegionId, Option<Token>) -> bool,
+    ) -> impl Iterator<Item = Recall> {
+        let selected =
+            self.grants(key).filter(move |grant| now_ms < grant.until_ms && select(grant.region, grant.version));
+        selected.map(|&Grant { region, until_ms, serial, .. }| Recall {
+            region,
+            key: Some(key.clone()),
+            until_ms,
+            serial,
+        })
     }
 
     /// Whether another region may hold a lease on a key that is absent here.

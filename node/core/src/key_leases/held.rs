@@ -79,6 +79,12 @@ impl KeyLeases {
         self.lease(key, Some(version), now_ms).is_some()
     }
 
+    /// Whether a lease says that a key has no live session.
+    pub fn may_miss(&self, key: &Key, now_ms: u64) -> bool {
+        let version = self.held.get(key).and_then(|held| held.version);
+        version.is_none_or(|version| version.ended) && self.lease(key, version, now_ms).is_some()
+    }
+
     /// The absence lease on a key, if this region holds one.
     pub fn absence(&self, key: &Key, now_ms: u64) -> Option<Granted> {
         self.lease(key, None, now_ms)

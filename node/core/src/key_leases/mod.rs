@@ -14,7 +14,9 @@
 mod creation;
 mod granted;
 mod held;
+mod transactions;
 
+pub use creation::{Need, Obstacle};
 pub use granted::Recall;
 pub use held::{Granted, Ticket};
 
@@ -65,12 +67,13 @@ pub struct KeyLeases {
     granted: BTreeMap<Key, Vec<Grant>>,
     held: BTreeMap<Key, Held>,
     claims: BTreeMap<Key, Claims>,
+    transactions: transactions::Transactions,
 }
 
 impl KeyLeases {
     /// The table of a shard in region `here`. Call [`Self::observe`] before each use.
     pub fn new(here: RegionId, others: BTreeSet<RegionId>, plants: PlantedBugs) -> Self {
-        let (homes, inherited, granted, held, claims) = Default::default();
+        let (homes, inherited, granted, held, claims, transactions) = Default::default();
         Self {
             here,
             others,
@@ -83,6 +86,7 @@ impl KeyLeases {
             granted,
             held,
             claims,
+            transactions,
         }
     }
 
@@ -107,6 +111,7 @@ impl KeyLeases {
     pub fn prune(&mut self, now_ms: u64) {
         self.inherited.retain(|inherited| inherited.is_open(now_ms));
         self.held.retain(|_, held| held.may_be_valid(now_ms));
+        self.transactions.prune(now_ms);
         self.granted.retain(|_, grants| {
             grants.retain(|grant| grant.is_remembered(now_ms));
             !grants.is_empty()

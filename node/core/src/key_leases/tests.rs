@@ -110,9 +110,13 @@ fn a_tombstone_counts_as_absent_before_any_region_collects_it() {
 fn a_tombstone_moves_only_if_no_third_region_has_a_lease_and_gets_none_meanwhile() {
     let (mut table, ended) = (table(), Some(version(1).ended()));
     assert!(table.grant(&key(0), EU, ended, Intent::Read, T));
-    assert!(table.may_move_tombstone(&key(0), (NA, EU), T) && !table.may_move_tombstone(&key(0), (NA, APAC), T));
+    let obstacle = |table: &KeyLeases, to| table.obstacle(&key(0), Some(NA), Need::Move(to), T);
+    assert_eq!(obstacle(&table, EU), None);
+    assert!(
+        matches!(obstacle(&table, APAC), Some(Obstacle::Recall(leases)) if leases.len() == 1 && leases[0].region == EU)
+    );
     let planted = KeyLeases { plants: PlantedBugs::of([crate::Bug::LeasedTombstonesMove]), ..table.clone() };
-    assert!(planted.may_move_tombstone(&key(0), (NA, APAC), T));
+    assert_eq!(obstacle(&planted, APAC), None);
     table.set_proposed(&key(0), true);
     assert!(!table.grant(&key(0), APAC, ended, Intent::Read, T));
 }

@@ -158,6 +158,10 @@ impl ApplyContext<'_> {
 
     /// Ends the session under `key`.
     pub fn end(&mut self, key: &Key, expired: bool) {
+        self.leave_tombstone(key, expired, false);
+    }
+
+    fn leave_tombstone(&mut self, key: &Key, expired: bool, is_renamed: bool) {
         let Some(old) = self.state.records.get(key).cloned() else { return };
         self.replace_departed(key);
         let rules = self.rules_of(key);
@@ -181,6 +185,7 @@ impl ApplyContext<'_> {
             life: Life::Dead { at: self.stamp, collect_at, expired }.into(),
             version: self.next_version(key, old.home, old.version),
             written: self.stamp,
+            idle_deadline: if is_renamed { Record::RENAMED } else { old.idle_deadline },
             absolute_deadline,
             owner: None,
             ..old.with_body(Body::Hot(Fields::new()))
@@ -192,7 +197,7 @@ impl ApplyContext<'_> {
 
     /// Destroys the live session under `key`, and tells watchers of it as `event`.
     pub fn end_as(&mut self, key: &Key, event: Event) {
-        self.end(key, false);
+        self.leave_tombstone(key, false, event == Event::RenameFrom && self.state.edition >= Edition::Format13);
         if let Some(effect) = self.effects.last_mut() {
             effect.event = event;
         }

@@ -288,9 +288,14 @@ impl State {
         if let Some(deadline) = touched {
             context.extend(&key, None, deadline);
         }
+        // A program whose keys have changed runs again under the same request id.
+        let is_program =
+            matches!(&op, Op::Exec { steps, .. } if matches!(steps.first(), Some((_, Op::Remember { .. }))));
         let outcome = context.check_readable(&key, &op).and_then(|()| context.run(&key, op));
         let outcome = outcome.unwrap_or_else(Outcome::Refused);
-        self.answers.remember(request, key.slot(), &outcome);
+        if !is_program || outcome != Outcome::Nothing || self.edition < Edition::Format13 {
+            self.answers.remember(request, key.slot(), &outcome);
+        }
         outcome
     }
 
@@ -349,6 +354,11 @@ impl State {
     /// Whether a session is being renamed to an id in another shard.
     pub fn is_leaving(&self, key: &Key) -> bool {
         self.moves.departures.get(key).is_some_and(|departure| departure.view.is_some())
+    }
+
+    /// Whether a request was answered here before, or its sender has settled it.
+    pub fn has_answered(&self, request: crate::Request) -> bool {
+        self.answers.knows(request)
     }
 
     /// The origins that may still retry requests in the slot, as far as this shard knows: see

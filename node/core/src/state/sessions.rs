@@ -53,6 +53,14 @@ impl ApplyContext<'_> {
                 };
                 Ok(written(&self.touch(key, &record, times)))
             }
+            Op::LateTouch { timeout_ms, age_ms } => {
+                let record = self.live(key).ok_or(Refusal::Gone)?;
+                if record.idle_timeout_ms != timeout_ms {
+                    return Ok(written(&record));
+                }
+                let times = Times::touched(self.stamp.saturating_sub(age_ms), &self.rules, &record);
+                Ok(written(&self.touch(key, &record, times)))
+            }
             Op::Rename { to, replace } => self.rename(key, &to, replace),
             Op::Login { to, set, remove, if_version, expiry, owner } => {
                 // What could refuse the new id is asked first, since an update cannot be taken back.

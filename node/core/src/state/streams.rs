@@ -438,6 +438,7 @@ fn is_touch(known: &Record, record: &Record) -> bool {
 pub(super) fn told_as(record: &Record) -> Event {
     match (record.life.get(), record.kind) {
         (Life::Dead { expired: true, .. }, _) => Event::Expired,
+        (Life::Dead { .. }, _) if record.idle_deadline == Record::RENAMED => Event::RenameFrom,
         (Life::Dead { expired: false, .. }, _) => Event::Del,
         (Life::Live, Kind::String) => Event::Set,
         (Life::Live, kind) => Event::Changed(any_write(kind)),

@@ -1,7 +1,8 @@
 //! A bounded, exhaustive model check of the leases on keys. See "Model check" in `docs/testing.md`.
 //!
-//! A few requests for one key run in every order, against the real `KeyLeases` of each region. [`world`] replaces the IO around it.
+//! A few requests for two keys run in every order, against the real planner and each region's `KeyLeases`. [`world`] replaces the IO.
 
+mod view;
 mod world;
 
 use sojourn_core::{Bug, RegionId};
@@ -11,7 +12,7 @@ use std::{
 };
 use world::{
     Bounds,
-    Kind::{Increment, Read, Set},
+    Kind::{Increment, Read, ReadSecond, Set, Transaction},
     World,
 };
 
@@ -26,6 +27,9 @@ const READS_AND_A_WRITE: Bounds = Bounds { requests: &[(EU, Read), (EU, Read), (
 const A_NEW_LEADER: Bounds = Bounds { leader_changes: 1, ..READS_AND_A_WRITE };
 const A_RACE: Bounds = Bounds { requests: &[(NA, Increment), (EU, Increment)], ..TWO };
 const MISSES_AND_A_SET: Bounds = Bounds { requests: &[(EU, Read), (EU, Read), (NA, Set)], ..TWO };
+
+const A_TRANSACTION: Bounds =
+    Bounds { requests: &[(EU, ReadSecond), (EU, ReadSecond), (NA, Transaction), (NA, Read)], ..EXISTING };
 
 /// Returns the number of states, or the first violation.
 fn search(bounds: &Bounds) -> Result<usize, String> {
@@ -77,6 +81,13 @@ fn a_miss_is_not_repeated_after_the_key_was_created() {
 }
 
 #[test]
+fn nobody_sees_half_a_transaction() {
+    check(Bounds { leader_changes: 1, ..A_TRANSACTION });
+    check(Bounds { requests: &[(EU, ReadSecond), (EU, ReadSecond), (NA, Transaction), (EU, Read)], ..EXISTING });
+    check(Bounds { requests: &[(EU, ReadSecond), (EU, ReadSecond), (EU, Transaction), (NA, Increment)], ..EXISTING });
+}
+
+#[test]
 fn one_region_creates_a_key() {
     check(Bounds { leader_changes: 1, pauses: 2, ..A_RACE });
     check(Bounds { requests: &[(NA, Read), (EU, Read), (NA, Increment), (EU, Increment)], ..TWO });
@@ -90,6 +101,7 @@ fn the_search_finds_planted_bugs() {
     let crossing = Bounds { requests: &[(NA, Read), (EU, Read), (NA, Increment), (EU, Increment)], ..TWO };
     for (bug, bounds, problem) in [
         (Bug::LeasesAreNotRecalled, READS_AND_A_WRITE, "stale read"),
+        (Bug::TransactionsAreRecalledByKey, A_TRANSACTION, "stale read"),
         (Bug::OvertakenLeasesCount, READS_AND_A_WRITE, "stale read"),
         (Bug::LeasesAreNotInherited, A_NEW_LEADER, "stale read"),
         (Bug::ReservationsAreShared, crossing, "created twice"),

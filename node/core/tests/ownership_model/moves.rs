@@ -6,7 +6,7 @@ use crate::{
     streams,
     world::World,
 };
-use sojourn_core::{Bug, Op, RegionId, Stamp, state::PendingMove};
+use sojourn_core::{Bug, Op, RegionId, Stamp, request_routing::MoveQuorum, state::PendingMove};
 
 /// The move that a shard's leader has announced, and for whose confirmations it waits.
 pub type Announced = Option<Interned<PendingMove>>;
@@ -17,8 +17,9 @@ pub fn advance(world: &mut World, at: RegionId) -> Option<()> {
     let pending = intern(pending_move(world, at)?);
     let is_announced = region.announced == Some(pending);
     if is_announced && !region.shard.state.plants.has(Bug::MovesWithoutWitnesses) {
-        let witnesses = region.view.move_witnesses(at, pending.home, KEY.namespace());
-        witnesses.into_iter().all(|witness| streams::has_confirmed(world, at, witness)).then_some(())?;
+        let to = region.shard.state.record(&KEY)?.next_home();
+        let quorum = MoveQuorum::new(&region.view, at, (pending.home, to), KEY.namespace());
+        quorum.lacking(|witness| streams::has_confirmed(world, at, witness)).is_none().then_some(())?;
     }
     world.regions[at].shard = cached((region.shard, pending, is_announced, world.now), log);
     world.regions[at].announced = (!is_announced).then_some(pending);

@@ -17,10 +17,11 @@ use sojourn_core::{Condition, Expiry, Key, Kind, Op, Outcome, Projection};
 const FIRST: usize = 4;
 
 /// Whether the operation does what the script would do with these arguments. Where it takes several steps, a transaction runs the
-/// script instead.
+/// script instead, and so does the region that has the key.
 pub fn fits(call: &Call<'_>, script: Script) -> bool {
     let takes_steps = matches!(script, Script::CompareExtend | Script::AcquireOrExtend | Script::IncrementPresent);
-    let is_possible = !(takes_steps && call.session.runs_steps);
+    let is_remote = || call.key(3).is_ok_and(|key| call.server.backend.hint(&key).is_some_and(|hint| !hint.is_local));
+    let is_possible = !(takes_steps && (call.session.runs_steps || is_remote()));
     is_possible && call.args.is(2, "1") && call.args.len() >= FIRST + script.arguments()
 }
 

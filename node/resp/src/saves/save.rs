@@ -7,8 +7,9 @@ use super::{
     object::Object,
 };
 use crate::{
+    batch::Class,
     call::Call,
-    command_plan::{Plan, Tell, reply_from},
+    command_plan::{Job, Plan, Tell, reply_from},
     drafting::until_written,
     error::Error,
     namespace_policy,
@@ -66,7 +67,7 @@ pub fn plan(call: &Call<'_>, value: &[u8], options: SetOptions, tell: Tell) -> R
         reply_from(&mut reply, &mut outcomes, 1, tell)?;
         Ok(reply)
     };
-    Ok(Some(Plan::Apart(vec![key], Box::pin(task))))
+    Ok(Some(Plan::Apart(Job { keys: vec![key], class: Class::Write, task: Box::pin(task), program: None })))
 }
 
 struct Save {

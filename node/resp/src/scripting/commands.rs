@@ -2,7 +2,7 @@
 
 use super::{Script, interpreters::Ended};
 use crate::{
-    args::OwnedArgs,
+    args::{Args, OwnedArgs},
     call::{self, Call},
     command_plan::{OnRead, OnWrite, Plan, READS_MAX, reply_from, reply_from_reads},
     command_table::{NO_KEYS, Spec, flag},
@@ -53,6 +53,8 @@ pub struct Commands {
     pub session: Session,
     /// Whether a script has used sessions that the client had not named.
     pub has_strayed: bool,
+    /// Whether they run for another region, which has checked the client's rights. They may use only the keys of the draft.
+    pub is_remote: bool,
     server: Arc<Server>,
     runtime: Handle,
     topology: Arc<Topology>,
@@ -82,6 +84,7 @@ impl Commands {
             topology,
             only_reads: false,
             has_strayed: false,
+            is_remote: false,
             read_bytes: 0,
             messages: Vec::new(),
             refusal: None,
@@ -100,6 +103,19 @@ impl Commands {
     /// What was changed, and what is to be published once that is written.
     pub fn end(self) -> (Changes, Vec<(NamespaceId, Bytes, Bytes)>) {
         (self.draft.into_changes(), self.messages)
+    }
+
+    /// Runs a request of a [program](crate::programs), which may be a script, and returns its reply or error. `None` if it could not run.
+    pub fn run_request(&mut self, args: Args<'_>, protocol: Protocol) -> Option<Result<Reply, Error>> {
+        let (spec, server, mut reply) = (call::find(args).ok()?, Arc::clone(&self.server), Reply::new(protocol));
+        self.session.protocol = protocol;
+        let plan =
+            (spec.handler)(&mut Call { args, spec, session: &mut self.session, server: &server, reply: &mut reply });
+        let ran = match plan {
+            Ok(Plan::Script(script)) => return script.run_on(self).ok(),
+            plan => plan.and_then(|plan| self.carry_out(spec, plan, &mut reply)),
+        };
+        self.refusal.is_none().then(|| ran.map(|()| reply))
     }
 
     /// Runs a command and returns its reply.
@@ -121,7 +137,9 @@ impl Commands {
         self.server.stats.count_call(spec);
         let (server, mut reply) = (Arc::clone(&self.server), Reply::new(protocol));
         let mut call = Call { args, spec, session: &mut self.session, server: &server, reply: &mut reply };
-        call::check(&mut call)?;
+        if !self.is_remote {
+            call::check(&mut call)?;
+        }
         let plan = (spec.handler)(&mut call)?;
         if spec.name == "publish" {
             // Messages stay in memory until the script ends, as what it writes does.
@@ -210,6 +228,9 @@ impl Commands {
         let lacking: Vec<Key> = keys.into_iter().filter(|key| !self.draft.has(key)).cloned().collect();
         if lacking.is_empty() {
             return Ok(());
+        }
+        if self.is_remote {
+            return self.refuse(CROSS_SHARD);
         }
         self.has_strayed |= lacking.iter().any(|key| !self.declared.contains(key));
         if self.draft.session_count() + lacking.len() > SESSIONS_MAX {

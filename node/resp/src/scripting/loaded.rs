@@ -4,7 +4,7 @@ use super::{
     interpreters::Interpreters,
     known::{self, Script},
 };
-use crate::error::Error;
+use crate::{batch::Class, error::Error};
 use parking_lot::Mutex;
 use sojourn_core::NamespaceId;
 use std::{
@@ -32,6 +32,8 @@ pub struct Source {
     pub known: Option<Script>,
     /// Whether it may write; its first line may say that it does not.
     pub writes: bool,
+    /// What it may do, going by the commands that it names.
+    pub class: Class,
     /// See [`Source::note_keys`].
     keys: AtomicU8,
 }
@@ -49,12 +51,24 @@ impl Source {
             false => (text, true),
         };
         let (sha, known) = (known::sha(text), known::of_text(text));
-        Ok(Self { sha, lua: lua.into(), known, writes, keys: AtomicU8::new(NEVER_RUN) })
+        Ok(Self {
+            sha,
+            lua: lua.into(),
+            known,
+            writes,
+            class: super::effects::class_of(lua),
+            keys: AtomicU8::new(NEVER_RUN),
+        })
     }
 
     /// Notes whether the script has used sessions that the client had not named.
     pub fn note_keys(&self, strays: bool) {
         self.keys.fetch_max(if strays { STRAYS } else { STAYS }, Relaxed);
+    }
+
+    /// Whether it has ever done so.
+    pub fn has_strayed(&self) -> bool {
+        self.keys.load(Relaxed) == STRAYS
     }
 
     /// Whether the script has run, and always kept to the sessions that the client had named. Such scripts may run beside

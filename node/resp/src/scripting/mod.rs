@@ -14,6 +14,7 @@
 
 mod bits;
 mod commands;
+mod effects;
 mod interpreter;
 mod interpreters;
 mod json;
@@ -28,10 +29,12 @@ pub use commands::Commands;
 pub use loaded::{Loaded, Source};
 
 use super::{
+    batch::Class,
     call::Call,
-    command_plan::{Plan, Planned, replying},
+    command_plan::{Job, Plan, Planned, replying},
     drafting,
     error::Error,
+    programs::{self, Program},
     reply::{Protocol, Reply},
     server::Server,
     session::Session,
@@ -54,6 +57,7 @@ pub struct Invocation {
     writer: Writer,
     /// The state in which its commands run.
     session: Session,
+    program: Option<Arc<Program>>,
 }
 
 /// A script with its arguments.
@@ -83,15 +87,18 @@ pub fn plan(call: &mut Call<'_>, source: Arc<Source>, only_reads: bool) -> Plann
         only_reads,
         protocol: call.session.protocol,
     };
-    let (keys, writer, session) = (script.declared().collect(), Writer::new(call)?, call.session.of_script());
-    Ok(Plan::Script(Box::new(Invocation { keys, script: Arc::new(script), writer, session })))
+    let (keys, writer, session) = (Vec::from_iter(script.declared()), Writer::new(call)?, call.session.of_script());
+    let program =
+        (script.class() != Class::Read).then(|| Program::of_call(call, &keys, Some(&script.source))).flatten();
+    Ok(Plan::Script(Box::new(Invocation { keys, script: Arc::new(script), writer, session, program })))
 }
 
 impl Invocation {
     /// The plan to run the script by itself.
     pub fn apart(self) -> Plan {
         if !self.keys.is_empty() && self.script.source.stays_with_its_keys() {
-            return Plan::Apart(self.keys.clone(), Box::pin(self.run()));
+            let (keys, class, program) = (self.keys.clone(), self.script.class(), self.program.clone());
+            return Plan::Apart(Job { keys, class, program, task: Box::pin(self.run()) });
         }
         Plan::task(async move {
             let result = self.run().await?;
@@ -100,7 +107,10 @@ impl Invocation {
     }
 
     async fn run(self) -> Result<Reply, Error> {
-        drafting::until_written(&self.writer.server, self.keys.first(), TOO_BUSY, || self.attempt()).await
+        programs::run_nearest(self.program.as_deref(), (&self.writer.server, self.keys.first()), TOO_BUSY, || {
+            self.attempt()
+        })
+        .await
     }
 
     async fn attempt(&self) -> Result<Attempt<Reply>, Error> {
@@ -135,6 +145,10 @@ impl Invocation {
 }
 
 impl Script {
+    fn class(&self) -> Class {
+        if self.only_reads || !self.source.writes { Class::Read } else { self.source.class }
+    }
+
     /// The keys that the client has named. Some clients pass other words among them.
     fn declared(&self) -> impl Iterator<Item = Key> {
         self.keys.iter().filter_map(|id| Key::new(self.namespace, id).ok())

@@ -6,9 +6,11 @@
 
 use super::{Planned, in_order, keys, note_time, plans, tell_all};
 use crate::{
+    args::OwnedArgs,
     command_plan::Plan,
     drafting::{self, TOO_BUSY},
     error::Error,
+    programs::{Program, Ran},
     reply::Reply,
     requests::Run,
     scripting::{self, Commands},
@@ -90,10 +92,35 @@ pub async fn run(
     run: &mut Run<'_>,
     namespace: Arc<SelectedNamespace>,
     watched: Vec<(Key, Option<Version>)>,
-    planned: Vec<Planned>,
+    (mut planned, requests): (Vec<Planned>, &[OwnedArgs]),
 ) -> Result<bool, Error> {
     let (keys, started) = (sessions(&planned), Instant::now());
     let (writer, session) = (Writer { server: Arc::clone(run.server), namespace }, &*run.session);
+    let asking = planned
+        .iter()
+        .zip(requests)
+        .filter(|(planned, _)| planned.needs_region())
+        .map(|(_, request)| request.as_args());
+    let program = Program::of_transaction(&writer, session, (&keys, &watched), asking).filter(Program::may_be_remote);
+    if let Some(program) = program {
+        match program.results(writer.server.backend.write_one(program.command()).await)? {
+            Ran::NotThere => {}
+            Ran::Aborted => {
+                run.reply.null_array();
+                return Ok(false);
+            }
+            Ran::There(replies, messages) => {
+                run.session.messages = messages;
+                note_time(run.server, &planned, started);
+                for (planned, reply) in planned.iter_mut().filter(|planned| planned.needs_region()).zip(replies) {
+                    let reply = reply.inspect_err(|_| run.server.stats.per_command.count_failed(planned.about.spec));
+                    planned.plan = reply.map(|reply| planned.ready = reply).map(|()| Plan::Done);
+                }
+                tell_all(run, planned, Vec::new());
+                return Ok(true);
+            }
+        }
+    }
     // Scripts take the commands to a thread of their own.
     let shared = Arc::new(Mutex::new(planned));
     let once = || attempt(&writer, session.of_script(), &keys, &watched, &shared);

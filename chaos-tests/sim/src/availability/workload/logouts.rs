@@ -71,7 +71,7 @@ async fn verify(run: &Arc<Run>, home: usize, key: &str, method: &'static str) ->
     let exists = connection.send(Operation::SharedRead, Home::Anywhere, &format!("EXISTS {key}")).await? != ["0"];
     let is_lost = home == scenario.victim.region && scenario.may_have_lost_writes(run.now());
     if exists && !(is_lost && scenario.consistency == Consistency::Bounded) {
-        run.report(Symptom::UndoneLogout { method, home }, key.to_owned());
+        run.report(Symptom::UndoneLogout, format!("{key}, ended by {method}"));
     }
     run.ledger.count("logouts verified");
     Some(())

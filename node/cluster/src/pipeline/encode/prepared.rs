@@ -14,7 +14,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 /// A command as it is written.
 #[derive(Debug)]
-pub(super) struct Plan {
+pub(in crate::pipeline) struct Plan {
     /// The sessions that it goes by, with their versions.
     pub seen: Vec<(Key, Option<Version>)>,
     /// What the region carries out.

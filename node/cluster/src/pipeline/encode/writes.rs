@@ -27,6 +27,11 @@ pub(in crate::pipeline) fn needs_codec(region: &RegionState, commands: &mut [Com
     })
 }
 
+/// Whether a command has values that are stored in another form.
+pub(in crate::pipeline) fn may_be_stored(region: &RegionState, command: &Command) -> bool {
+    policy(region, &command.key).is_some_and(|policy| policy.envelope.is_used || adds_stored(&command.op))
+}
+
 /// The policy of a key's namespace, unless that is migrating.
 fn policy<'a>(region: &'a RegionState, key: &Key) -> Option<&'a Policy> {
     let policy = region.namespaces.get(&key.namespace()).map(|namespace| &namespace.policy);
@@ -37,10 +42,7 @@ impl Pipeline {
     /// Writes commands that [need this stage](needs_codec). Their outcomes are decoded.
     pub(in crate::pipeline) async fn write_encoded(self, mut commands: Vec<Command>) -> Results<Outcome> {
         let region = self.codec.store.region();
-        let may_be_stored = |command: &Command| {
-            policy(&region, &command.key).is_some_and(|policy| policy.envelope.is_used || adds_stored(&command.op))
-        };
-        if !commands.iter().any(may_be_stored) {
+        if !commands.iter().any(|command| may_be_stored(&region, command)) {
             return self.write_plain(commands).await;
         }
         let is_prepared = |Command { key, op, .. }: &mut Command| policy(&region, key).is_some() && is_computed(op);
@@ -57,7 +59,7 @@ impl Pipeline {
         }
         refused.iter().rev().for_each(|(at, _)| drop(commands.remove(*at)));
         let reply = Reply::to_writes(None, &commands);
-        let mut outcomes = reply.decode_outcomes(&self.codec, self.codec.store.write(commands).await);
+        let mut outcomes = reply.decode_outcomes(&self.codec, 0, self.codec.store.write(commands).await);
         refused.into_iter().for_each(|(at, error)| outcomes.insert(at, Err(error.into())));
         outcomes
     }
@@ -154,7 +156,7 @@ impl Pipeline {
         })
     }
 
-    fn plan(
+    pub(in crate::pipeline) fn plan(
         &self,
         command: &Command,
         sessions: Vec<(Key, Option<Box<View>>)>,

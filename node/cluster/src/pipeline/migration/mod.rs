@@ -294,7 +294,7 @@ impl MigrationRouter {
 fn is_from_client(command: &Command) -> bool {
     let is_internal = command.op.is_of_shard()
         || command.op.destination().is_some()
-        || matches!(command.op, Op::Settle { .. } | Op::LogoutVersion);
+        || matches!(command.op, Op::Settle { .. } | Op::LogoutVersion | Op::Run { .. });
     !is_internal && command.rules.migration_home.is_none() && !has_notes(&command.op)
 }
 

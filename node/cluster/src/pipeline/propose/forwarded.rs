@@ -45,13 +45,24 @@ impl Batcher {
 
 impl ShardLeader {
     pub fn serve(self: &Arc<Self>, handlers: &mut Handlers) {
-        for (call, scope) in [(local::WRITE, ForwardScope::World), (local::WRITE_AT_HOME, ForwardScope::Region)] {
+        for (call, scope) in [
+            (local::WRITE, ForwardScope::World),
+            (local::WRITE_AT_HOME, ForwardScope::Region),
+            (local::WRITE_IMMEDIATE, ForwardScope::Immediate),
+        ] {
             handlers.on(call, self, move |leader, writes, reply| leader.handle_write(scope, writes, reply));
         }
         handlers.on(local::WRITE_FOR, self, |leader, (region, writes), reply| {
             leader.handle_write(ForwardScope::For(region), writes, reply)
         });
         handlers.on(local::READ, self, Self::handle_read);
+        handlers.on(local::READ_IMMEDIATE, self, |this, (shard, vote, queries), reply| {
+            let leader = this.clone();
+            this.forwarded.push(reply.raw.served("read").run(async move {
+                let answers = leader.read_immediate(shard, &queries, Some((reply.from, vote))).await;
+                reply.send(&answers);
+            }));
+        });
         handlers.on(local::SETTLED, &self.request_ids, |ids, origins, reply| reply.send(&ids.settled(&origins)));
         handlers.on(local::TURN, &self.turns, |turns, (number, slot), reply| {
             turns.lend((reply.from, number), slot, move || reply.send(&()))

@@ -2,6 +2,7 @@
 //! leaves the sessions that they order to [`routing`](crate::routing).
 
 pub(crate) mod forwarded;
+mod immediate;
 mod reads;
 mod reused_ids;
 mod settled_requests;
@@ -10,16 +11,25 @@ pub mod turns;
 use super::route::request_ids::RequestIds;
 use crate::{
     host::Host,
-    routing::{ForwardScope, SessionRouter},
+    routing::{
+        ForwardScope, LeaderView, SessionRouter, local_writes,
+        writes::{Writes, is_redirect},
+    },
     rpc::request_age::RequestAge,
     shards::Shard,
 };
 use forwarded::Batcher;
-use futures::future::{Either, ready};
+use futures::future::{BoxFuture, Either, FutureExt, ready};
+use reused_ids::{note_writers, reused_ids};
 use sojourn_consensus::shard::{WriteBatch, WriteError};
-use sojourn_core::{Command, Key, Outcome, Refusal, request_routing::OrderedBy};
+use sojourn_core::{
+    Command, Key, Outcome, Refusal,
+    request_routing::{Findings, WriteStep, ordered_prefix, plan_write},
+};
 use std::sync::Arc;
 use turns::Turns;
+
+type Writing = BoxFuture<'static, Result<Vec<Outcome>, WriteError>>;
 
 /// The state of the propose stage.
 pub(crate) struct ShardLeader {
@@ -45,113 +55,80 @@ impl ShardLeader {
         scope: ForwardScope,
         batch: WriteBatch,
     ) -> impl Future<Output = Result<Vec<Outcome>, WriteError>> + Send + use<> {
-        let reused = |router: &SessionRouter, held: &Shard, batch: &WriteBatch, scope: ForwardScope| {
-            let caller = scope.caller()?;
-            Some((caller, router.reused_ids(held, caller, batch))).filter(|(_, ids)| !ids.is_empty())
-        };
-        let waits = |router: &&Arc<SessionRouter>| {
-            router.is_too_early(held, &batch) || reused(router, held, &batch, scope).is_some()
-        };
-        let Some(router) = self.host.router.get().filter(waits) else {
-            return Either::Left(self.write_now(held, scope, batch));
-        };
-        let (leader, router, held) = (self.clone(), router.clone(), held.clone());
-        Either::Right(Box::pin(async move {
-            router.until_in_time(&held, &batch).await;
-            match reused(&router, &held, &batch, scope) {
-                Some((caller, ids)) => leader.write_reusing(&held, caller, (batch.commands(), ids)).await,
-                None => leader.write_now(&held, scope, batch).await,
+        match self.host.router() {
+            Ok(None) => Either::Left(held.write(&self.host.region(), batch)),
+            Ok(Some(router)) if scope == ForwardScope::Immediate => {
+                Either::Right(self.write_immediate(router, held, batch))
             }
-        }))
+            Ok(Some(router)) => Either::Right(self.write_routed(router, held, scope, batch)),
+            Err(error) => Either::Right(ready(Err(error)).boxed()),
+        }
+    }
+
+    fn write_routed(
+        self: &Arc<Self>,
+        router: &Arc<SessionRouter>,
+        held: &Arc<Shard>,
+        scope: ForwardScope,
+        batch: WriteBatch,
+    ) -> Writing {
+        note_writers(router, held, scope, &batch);
+        if !router.is_too_early(held, &batch) && reused_ids(router, held, scope, &batch).is_none() {
+            return self.write_now(router, held, scope, batch);
+        }
+        let (leader, router, held) = (self.clone(), router.clone(), held.clone());
+        Box::pin(async move {
+            router.until_in_time(&held, &batch).await;
+            match reused_ids(&router, &held, scope, &batch) {
+                Some((caller, ids)) => leader.write_reusing(&router, &held, caller, (batch.commands(), ids)).await,
+                None => leader.write_now(&router, &held, scope, batch).await,
+            }
+        })
     }
 
     fn write_now(
         self: &Arc<Self>,
+        router: &Arc<SessionRouter>,
         held: &Arc<Shard>,
         scope: ForwardScope,
         batch: WriteBatch,
-    ) -> impl Future<Output = Result<Vec<Outcome>, WriteError>> + Send + use<> {
-        let age = RequestAge::new(&self.host.env);
-        let is_here = |router: &SessionRouter, key: &Key| router.place(held, key) == OrderedBy::Here;
-        let router = match self.host.router() {
-            Ok(router) => router,
-            Err(error) => return Either::Left(Either::Left(ready(Err(error)))),
-        };
-        if let Some(Err(error)) = router.map(|router| router.check_migration_phase(&batch)) {
-            return Either::Left(Either::Left(ready(Err(error))));
+    ) -> Writing {
+        let may_forward = scope == ForwardScope::World;
+        if let Err(error) = check(router, held, &batch) {
+            return ready(Err(error)).boxed();
         }
-        let uncovered = router.filter(|_| batch.needs_lease()).and_then(|router| router.uncovered(held, batch.keys()));
-        if let Some(home) = uncovered {
-            return Either::Left(Either::Left(ready(Err(WriteError::NotActing(home)))));
+        if let Some(outcomes) = may_forward.then(|| slot_moved_outcomes(held, &batch)).flatten() {
+            return ready(Ok(outcomes)).boxed();
         }
-        let router = router.filter(|_| scope == ForwardScope::World);
-        if let Some(outcomes) = router.and_then(|_| slot_moved_outcomes(held, &batch)) {
-            return Either::Left(Either::Left(ready(Ok(outcomes))));
+        let is_local = !may_forward || is_all_local(router, held, &batch);
+        let queued = is_local.then(|| local_writes::write(router, held, batch.clone(), scope.caller()));
+        if is_local && may_forward {
+            batch.keys().iter().for_each(|key| self.note_use(held, key));
         }
-        let Some(router) = router.filter(|router| !batch.keys().iter().all(|key| is_here(router, key))) else {
-            if let Err(error) = self.check_moves(held, &batch) {
-                return Either::Left(Either::Left(ready(Err(error))));
-            }
-            let written = match self.host.router.get().filter(|router| router.is_coordinated(&batch)) {
-                Some(router) => Either::Left(router.write_coordinated(held, batch.clone(), scope.caller())),
-                None => Either::Right(held.write(&self.host.region(), batch.clone())),
+        let (leader, router, held, age) = (self.clone(), router.clone(), held.clone(), RequestAge::new(&self.host.env));
+        Box::pin(async move {
+            let writes = || Writes::new(&router, &held, &age, batch.commands());
+            let writes = match queued {
+                None => writes(),
+                Some(queued) => {
+                    let mut outcomes = queued.await?;
+                    if batch.begins_move() {
+                        // Answers that nobody will ask for again hold a key in place until they are forgotten.
+                        if outcomes == [Outcome::Refused(Refusal::Busy)] {
+                            Box::pin(leader.settle(&held, batch.keys())).await?;
+                            outcomes = local_writes::write(&router, &held, batch.clone(), scope.caller()).await?;
+                        }
+                        router.start_move_commits(&held);
+                    }
+                    if !may_forward || !outcomes.iter().any(is_redirect) {
+                        return Ok(outcomes);
+                    }
+                    writes().after(outcomes)
+                }
             };
-            if scope == ForwardScope::World {
-                batch.keys().iter().for_each(|key| self.note_use(held, key));
-            }
-            let (leader, held) = (self.clone(), held.clone());
-            return Either::Left(Either::Right(async move {
-                leader.as_ordered(&held, scope, batch, written.await?, &age).await
-            }));
-        };
-        let (router, held) = (router.clone(), held.clone());
-        Either::Right(Box::pin(async move {
-            let written = router.write(&held, batch.commands(), &age).await?;
-            router.still_answers(&held, batch.keys()).await.map(|()| written)
-        }))
-    }
-
-    /// Checks that the moves which a batch begins could be committed.
-    fn check_moves(&self, held: &Shard, batch: &WriteBatch) -> Result<(), WriteError> {
-        let Some(router) = self.host.router.get().filter(|_| batch.begins_move()) else { return Ok(()) };
-        batch.keys().iter().try_for_each(|key| router.check_witnesses(held, key))
-    }
-
-    /// Completes writes that were proposed here. If a session had moved to another region by then, its command is
-    /// repeated there. If a session could not be released because answers may still be asked for again, those that
-    /// are no longer needed are forgotten first, and the release is tried once more.
-    async fn as_ordered(
-        &self,
-        held: &Arc<Shard>,
-        scope: ForwardScope,
-        batch: WriteBatch,
-        mut outcomes: Vec<Outcome>,
-        age: &RequestAge,
-    ) -> Result<Vec<Outcome>, WriteError> {
-        if let [Outcome::Refused(Refusal::Busy)] = outcomes[..]
-            && batch.begins_move()
-        {
-            Box::pin(self.settle(held, batch.keys())).await?;
-            outcomes = match self.host.router.get().filter(|router| router.is_coordinated(&batch)) {
-                Some(router) => router.write_coordinated(held, batch.clone(), scope.caller()).await?,
-                None => Box::pin(held.write(&self.host.region(), batch.clone())).await?,
-            };
-        }
-        if let Some(router) = self.host.router.get().filter(|_| batch.begins_move()) {
-            router.start_move_commits(held);
-        }
-        let Some(router) = self.host.router.get().filter(|_| scope == ForwardScope::World) else { return Ok(outcomes) };
-        let is_elsewhere =
-            |outcome: &Outcome| matches!(outcome, Outcome::Refused(Refusal::Elsewhere { .. } | Refusal::Fenced { .. }));
-        if !outcomes.iter().any(is_elsewhere) {
-            return Ok(outcomes);
-        }
-        for (outcome, command) in outcomes.iter_mut().zip(batch.commands()) {
-            if let Outcome::Refused(refusal @ (Refusal::Elsewhere { .. } | Refusal::Fenced { .. })) = outcome {
-                *outcome = Box::pin(router.follow_up(held, refusal.clone(), command, age)).await?;
-            }
-        }
-        Box::pin(router.still_answers(held, batch.keys())).await.map(|()| outcomes)
+            let outcomes = Box::pin(writes.run()).await?;
+            router.still_answers(&held, batch.keys()).await.map(|()| outcomes)
+        })
     }
 
     /// Counts a use of a session by a client of this region.
@@ -160,6 +137,25 @@ impl ShardLeader {
             router.note_use(|| self.host.now_ms(), held, router.here, key);
         }
     }
+}
+
+/// Checks that a migration's phase and the last failover allow a batch, and that the moves which it begins could be committed.
+fn check(router: &SessionRouter, held: &Shard, batch: &WriteBatch) -> Result<(), WriteError> {
+    router.check_migration_phase(batch)?;
+    if let Some(home) = router.uncovered(held, batch.keys()).filter(|_| batch.needs_lease()) {
+        return Err(WriteError::NotActing(home));
+    }
+    let moves = if batch.begins_move() { batch.commands() } else { Vec::new() };
+    moves.iter().try_for_each(|command| {
+        command.op.destination().map_or(Ok(()), |to| router.check_witnesses(held, &command.key, to))
+    })
+}
+
+/// Whether a client's batch can be logged here in one entry.
+fn is_all_local(router: &Arc<SessionRouter>, held: &Arc<Shard>, batch: &WriteBatch) -> bool {
+    let (Ok(view), commands) = (LeaderView::new(router, held), batch.commands()) else { return false };
+    let is_served = |command| plan_write(&view, command, &Findings::default()) == WriteStep::Serve;
+    commands.iter().all(is_served) && ordered_prefix(&commands) == commands.len()
 }
 
 /// The outcomes of commands if the shard does not serve all of their slots: each is refused with the shard that does.

@@ -3,10 +3,13 @@
 use super::ShardLeader;
 use crate::{
     routing::{
+        LeaderView,
         key_leases::LeaseReply,
-        lookups::read_concurrently,
-        reads::{AnswerSource, HERE, aged},
+        lookups::concurrently,
+        reads::{AnswerSource, HERE, aged, route},
+        snapshots,
     },
+    rpc::request_age::RequestAge,
     shards::Shard,
 };
 use bytes::Bytes;
@@ -14,10 +17,11 @@ use sojourn_consensus::{
     shard::WriteError,
     trace::{Reason, waiting},
 };
-use sojourn_core::{
-    Answer, Key, NodeId, Query, ShardId, Stamp, key_leases::version_of, request_routing::OrderedBy, state::JOURNAL,
-};
-use std::{sync::Arc, time::Duration};
+use sojourn_core::{Answer, Key, NodeId, Query, ShardId, Stamp, State, key_leases::version_of, state::JOURNAL};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+/// How often keys are read again that were written while their batch was read. That takes microseconds, so once is mostly enough.
+const REREADS_MAX: usize = 16;
 
 impl ShardLeader {
     /// Reads at this node, if it leads the shard. A node that forwards reads sends its own Raft vote along. If that
@@ -28,57 +32,116 @@ impl ShardLeader {
         queries: &[Query],
         forwarded: Option<(NodeId, Bytes)>,
     ) -> Result<Vec<Answer>, WriteError> {
-        let Some(shard) = self.host.shards.get(shard) else { return Err(WriteError::NotLeader) };
-        let vouched = forwarded.is_some_and(|(from, vote)| shard.group.is_confirmed_by(from, &vote));
-        let confirming =
-            async { if vouched { shard.group.has_applied_what_is_shown().await } else { shard.reads.confirm().await } };
-        if !waiting(Reason::Quorum, confirming).await {
-            return Err(WriteError::NotLeader);
-        }
-        let now = shard.proposer.lead()?;
+        let held = self.confirm(shard, forwarded).await?;
+        let (now, view) =
+            (held.proposer.lead()?, self.host.router()?.map(|router| LeaderView::new(router, &held)).transpose()?);
+        let (reader, applied) =
+            (Reader { leader: self, held: &held, now, view: view.as_ref() }, held.group.machine().applied());
         let mut answers = Vec::with_capacity(queries.len());
-        for (position, query) in queries.iter().enumerate() {
-            let rest = &queries[position..];
-            if rest.len() > 1 && self.may_ask_other_regions(&shard, now, query) {
-                answers.extend(Box::pin(read_concurrently(rest, |query| self.read_routed(&shard, now, query))).await?);
-                break;
-            }
-            answers.push(self.read_routed(&shard, now, query).await?);
+        if queries.len() > 1 && view.is_some() {
+            answers = Box::pin(read_concurrently(queries, |query| reader.answer(query))).await?;
         }
-        if let Some(router) = self.host.router.get() {
+        for query in &queries[answers.len()..] {
+            answers.push(reader.answer(query).await?);
+        }
+        let may_be_torn = view.is_some() || held.group.machine().applied() != applied;
+        if may_be_torn && queries.iter().any(|query| query.key() != queries[0].key()) {
+            Box::pin(reader.make_atomic(queries, &mut answers)).await?;
+        }
+        if let Some(view) = &view {
             let caller = if let [Query::GetLeased { by, .. }] = queries { Some(*by) } else { None };
             let shown = Vec::from_iter(queries.iter().zip(&answers).filter_map(shown_session));
-            router.recall_outdated(&shard, shown, caller).await?;
+            Box::pin(view.until_visible(&shown, caller)).await?;
         }
         Ok(answers)
     }
 
+    pub(super) async fn confirm(
+        &self,
+        shard: ShardId,
+        forwarded: Option<(NodeId, Bytes)>,
+    ) -> Result<Arc<Shard>, WriteError> {
+        let shard = self.host.shards.get(shard).ok_or(WriteError::NotLeader)?;
+        let vouched = forwarded.is_some_and(|(from, vote)| shard.group.is_confirmed_by(from, &vote));
+        let confirming =
+            async { if vouched { shard.group.has_applied_what_is_shown().await } else { shard.reads.confirm().await } };
+        if waiting(Reason::Quorum, confirming).await { Ok(shard) } else { Err(WriteError::NotLeader) }
+    }
+}
+
+/// Answers reads once the leadership is confirmed.
+pub(super) struct Reader<'a> {
+    pub leader: &'a ShardLeader,
+    pub held: &'a Shard,
+    pub now: Stamp,
+    /// `None` if there are no other regions.
+    pub view: Option<&'a LeaderView<'a>>,
+}
+
+impl Reader<'_> {
+    /// Reads keys again until the answers show all writes of a transaction or none.
+    async fn make_atomic(&self, queries: &[Query], answers: &mut [Answer]) -> Result<(), WriteError> {
+        if let Some(view) = self.view.filter(|_| answers.iter().any(|answer| matches!(answer, Answer::Record(Some(_)))))
+        {
+            // A key that was missing may have been created with another one's write.
+            let mut misses = snapshots::unleased(view, queries, answers)?;
+            misses.retain(|position| {
+                queries[*position].key().is_some_and(|key| view.record(key).is_none())
+                    && answers[*position] == Answer::Record(None)
+            });
+            let again = Vec::from_iter(misses.iter().map(|position| queries[*position].clone()));
+            for (position, answer) in
+                misses.into_iter().zip(read_concurrently(&again, |query| self.answer(query)).await?)
+            {
+                answers[position] = answer;
+            }
+            snapshots::read_at_primaries(view, queries, answers, &RequestAge::new(&self.leader.host.env)).await?;
+        }
+        for _round in 0..REREADS_MAX {
+            let changed = self.held.group.machine().audit(|state| {
+                Vec::from_iter(
+                    (0..answers.len())
+                        .filter(|position| has_changed(state, self.now, &queries[*position], &answers[*position])),
+                )
+            });
+            if changed.is_empty() {
+                break;
+            }
+            for position in changed {
+                answers[position] = self.answer(&queries[position]).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Answers one read, here or by another region.
-    async fn read_routed(&self, shard: &Arc<Shard>, now: Stamp, query: &Query) -> Result<Answer, WriteError> {
+    pub async fn answer(&self, query: &Query) -> Result<Answer, WriteError> {
+        let Self { leader, held: shard, now, view } = *self;
         if is_of_journal(query) {
             return self.read_settled(shard, now, query).await;
         }
-        let lease = match self.host.router.get().map(|router| router.serve_lease(shard, now, query)).transpose()? {
+        let lease = match view.map(|view| view.router.serve_lease(shard, now, query)).transpose()? {
             Some(LeaseReply::Complete(answer)) => return Ok(answer),
             lease => lease.unwrap_or(LeaseReply::None),
         };
         let sessions = shard.group.machine();
         // Counts and listings show what this region holds, whichever region orders it, so they need no lease.
-        let claim = query.key().map(|key| sessions.claim(&self.host.leases, std::slice::from_ref(key)));
+        let claim = query.key().map(|key| sessions.claim(&leader.host.leases, std::slice::from_ref(key)));
         loop {
-            let (age, leased) = match self.route_read(shard, now, query).await? {
+            let source = if let Some(view) = view { route(view, query).await? } else { HERE };
+            let (age, leased) = match source {
                 AnswerSource::Here { age } => (age, None),
                 AnswerSource::Leased(version) => (Duration::ZERO, Some(version)),
                 AnswerSource::Elsewhere(answer) => return Ok(shard.extensions.apply(query.key(), answer)),
             };
             if let Query::Get { key, .. } | Query::GetCopy { key, .. } | Query::GetSince { key, .. } = query {
-                self.note_use(shard, key);
+                leader.note_use(shard, key);
             }
             let answer = aged(self.read_settled(shard, now, query).await?, age);
             // A version that has arrived meanwhile may not be shown yet: a third region may have a lease on the old one.
             let current = || query.key().and_then(|key| sessions.record(key)).map(|record| version_of(&record));
             if leased.is_none() || leased == current() {
-                claim.map_or(Ok(()), |claim| sessions.uphold(&self.host.leases, &claim))?;
+                claim.map_or(Ok(()), |claim| sessions.uphold(&leader.host.leases, &claim))?;
                 let is_replica = leased.is_some() || !age.is_zero();
                 return Ok(if is_replica { shard.extensions.apply(query.key(), answer) } else { lease.with(answer) });
             }
@@ -101,33 +164,55 @@ impl ShardLeader {
             }
         }
     }
+}
 
-    /// Whether a read is of a session of which this region is not known to be the primary.
-    fn may_ask_other_regions(&self, held: &Shard, now: Stamp, query: &Query) -> bool {
-        let asked = self.host.router.get().zip(query.key());
-        asked.is_some_and(|(router, key)| router.place_of_read(held, now, key) != OrderedBy::Here)
+/// Whether a key of which this shard is the primary has been written since it was read.
+fn has_changed(state: &State, now: Stamp, query: &Query, answer: &Answer) -> bool {
+    let (Query::Get { key, .. }, Answer::Record(shown)) = (query, answer) else { return false };
+    state.record(key).filter(|record| state.orders(key, record)).is_some_and(|record| match shown {
+        Some(shown) => (shown.incarnation, shown.version) != (record.incarnation, record.version),
+        None => state.is_alive(now, &|_, _| None, key, record),
+    })
+}
+
+/// Answers reads of different ids concurrently. Those of one id keep their order, so that a later one never shows less.
+async fn read_concurrently<'a, F>(
+    queries: &'a [Query],
+    read: impl Fn(&'a Query) -> F,
+) -> Result<Vec<Answer>, WriteError>
+where
+    F: Future<Output = Result<Answer, WriteError>>,
+{
+    let mut by_key = BTreeMap::<_, Vec<usize>>::new();
+    for (position, query) in queries.iter().enumerate() {
+        by_key.entry(query.key()).or_default().push(position);
     }
-
-    /// Finds out where a read is answered; here if there are no other regions.
-    async fn route_read(&self, held: &Arc<Shard>, now: Stamp, query: &Query) -> Result<AnswerSource, WriteError> {
-        let Some(router) = self.host.router()? else { return Ok(HERE) };
-        let found = Box::pin(router.read(held, now, query)).await?;
-        match (&found, query.key()) {
-            (AnswerSource::Here { .. } | AnswerSource::Elsewhere(Answer::SlotMoved { .. }), _) | (_, None) => {}
-            (AnswerSource::Leased(_), Some(key)) => router.renew_lease(held, key),
-            (AnswerSource::Elsewhere(answer), Some(key)) => {
-                if matches!(answer, Answer::Record(None) | Answer::Seen { view: None, .. }) {
-                    router.renew_lease(held, key);
-                }
-                Box::pin(router.still_answers(held, std::slice::from_ref(key))).await?
-            }
+    let read = &read;
+    let reads = Vec::from_iter(by_key.into_values().map(|positions| async move {
+        let mut answers: Vec<(usize, Answer)> = Vec::new();
+        for position in positions {
+            let answer = match answers.last() {
+                Some((last, answer)) if also_answers((&queries[*last], answer), &queries[position]) => answer.clone(),
+                Some(_) | None => Box::pin(read(&queries[position])).await?,
+            };
+            answers.push((position, answer));
         }
-        Ok(found)
+        Ok::<_, WriteError>(answers)
+    }));
+    let mut answers = BTreeMap::new();
+    for of_key in concurrently(reads).await {
+        answers.extend(of_key?);
     }
+    Ok(answers.into_values().collect())
+}
+
+/// Whether the answer to a read also holds for the next one of that id. Both were asked before either was answered.
+fn also_answers((last, answer): (&Query, &Answer), next: &Query) -> bool {
+    matches!((last, next), (Query::Get { .. }, Query::Get { .. })) && (last == next || *answer == Answer::Record(None))
 }
 
 /// The session whose latest version an answer shows, if it claims to.
-fn shown_session<'a>((query, answer): (&'a Query, &Answer)) -> Option<&'a Key> {
+pub(super) fn shown_session<'a>((query, answer): (&'a Query, &Answer)) -> Option<&'a Key> {
     let is_latest = !matches!(query, Query::GetCopy { .. } | Query::Recall { .. });
     let shows = matches!(answer, Answer::Record(_) | Answer::Seen { .. } | Answer::Leased { token: Some(_), .. });
     query.key().filter(|_| is_latest && shows)

@@ -4,9 +4,9 @@
 //! What few requests need is boxed. A future has room for all that it may wait for, and each request would allocate and copy that.
 
 pub(crate) mod backpressure;
-mod isolation;
 pub(crate) mod leader_cache;
 pub(crate) mod leaders;
+mod parts;
 pub(crate) mod request_ids;
 mod retry;
 mod slot_redirect;
@@ -23,6 +23,7 @@ use backpressure::{Backpressure, COMMANDS_UNDER_WAY_MAX};
 use futures::future::{BoxFuture, Either, FutureExt, join_all, ready};
 use leader_cache::{KnownLeader, LeaderCache};
 use parking_lot::Mutex;
+pub(crate) use parts::Report;
 use request_ids::RequestIds;
 use slot_redirect::slot_of;
 use sojourn_consensus::{
@@ -31,7 +32,7 @@ use sojourn_consensus::{
 };
 use sojourn_core::{Answer, Command, Outcome, Query, Refusal, RegionId, ShardId};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc, Weak,
         atomic::{AtomicUsize, Ordering},
@@ -53,7 +54,7 @@ pub(crate) struct ShardRouter {
     host: Arc<Host>,
     propose: Arc<ShardLeader>,
     /// A rename between shards enters the pipeline again, as several requests.
-    codec: Weak<Codec>,
+    pub codec: Weak<Codec>,
     pub request_ids: Arc<RequestIds>,
     /// Limits the requests that this node has in flight in each shard.
     backpressure: Backpressure,
@@ -72,9 +73,65 @@ impl ShardRouter {
     /// As [`Backend::write`](crate::backend::Backend::write). Writes of sessions that another region orders are forwarded
     /// there only with [`ForwardScope::World`], and refused otherwise.
     pub async fn write(&self, scope: ForwardScope, commands: Vec<Command>) -> Results<Outcome> {
+        self.write_reporting(scope, commands, None).await
+    }
+
+    /// See [`Backend::write_reporting`](crate::backend::Backend::write_reporting).
+    pub async fn write_reporting(
+        &self,
+        scope: ForwardScope,
+        mut commands: Vec<Command>,
+        early: Report<'_, Outcome>,
+    ) -> Results<Outcome> {
         let Some(region) = self.host.agreed() else { return vec![Err(Unavailable::Loading); commands.len()] };
-        let shards = commands.iter().map(|command| region.slots.shard(command.key.slot())).collect();
-        let mut written = scatter(shards, commands, |shard, commands| self.write_batch(shard, scope, commands)).await;
+        let shards = Vec::from_iter(commands.iter().map(|command| region.slots.shard(command.key.slot())));
+        // A clear or a revocation is ordered with the writes of all keys, and a migration relies on the order of its own.
+        let is_ordered = |command: &Command| command.op.concerns_no_session() || command.rules.migration_home.is_some();
+        if scope != ForwardScope::World || !self.splits(commands.len()) || commands.iter().any(is_ordered) {
+            return scatter(shards, commands, |shard, commands| self.write_batch(shard, scope, commands)).await;
+        }
+        let _tickets = Vec::from_iter(BTreeSet::from_iter(&shards).into_iter().map(|shard| {
+            let own = commands.iter_mut().zip(&shards).filter(|(_, of)| *of == shard);
+            self.request_ids.name(*shard, own.map(|(command, _)| command))
+        }));
+        Box::pin(self.run_in_parts(shards, commands, early)).await
+    }
+
+    /// As [`Backend::read`](crate::backend::Backend::read).
+    pub async fn read(&self, reads: Vec<Read>) -> Results<Answer> {
+        self.read_reporting(reads, false, None).await
+    }
+
+    /// The same. The reads of one shard stay together if they have to be atomic.
+    pub async fn read_reporting(
+        &self,
+        reads: Vec<Read>,
+        is_atomic: bool,
+        early: Report<'_, Answer>,
+    ) -> Results<Answer> {
+        let Some(region) = self.host.agreed() else { return vec![Err(Unavailable::Loading); reads.len()] };
+        let shard_of = |read: &Read| read.shard.or_else(|| slot_of(&read.query).map(|slot| region.slots.shard(slot)));
+        let shards = reads.iter().map(|read| shard_of(read).unwrap_or(ShardId(0))).collect();
+        let queries = Vec::from_iter(reads.into_iter().map(|read| read.query));
+        if !is_atomic && self.splits(queries.len()) && queries.iter().any(|query| query.key().is_some()) {
+            return Box::pin(self.run_in_parts(shards, queries, early)).await;
+        }
+        scatter(shards, queries, |shard, queries| async move { self.read_batch(shard, &queries).await }).await
+    }
+
+    async fn write_batch(&self, shard: ShardId, scope: ForwardScope, mut commands: Vec<Command>) -> Results<Outcome> {
+        // Open until this returns, so that the shard remembers its answers as long as a request may be repeated.
+        let _ticket = self.request_ids.name(shard, &mut commands);
+        self.write_part((shard, scope), &commands, &RequestAge::new(&self.host.env)).await
+    }
+
+    async fn write_part(
+        &self,
+        (shard, scope): (ShardId, ForwardScope),
+        commands: &[Command],
+        age: &RequestAge,
+    ) -> Results<Outcome> {
+        let mut written = one_each(self.write_served((shard, scope), commands, age).await, commands.len());
         for outcome in &mut written {
             *outcome = match outcome {
                 Ok(Outcome::Refused(Refusal::Abroad { region })) => Err(self.refused_abroad(*region)),
@@ -87,36 +144,14 @@ impl ShardRouter {
         written
     }
 
-    /// As [`Backend::read`](crate::backend::Backend::read).
-    pub async fn read(&self, reads: Vec<Read>) -> Results<Answer> {
-        let Some(region) = self.host.agreed() else { return vec![Err(Unavailable::Loading); reads.len()] };
-        let shard_of = |read: &Read| read.shard.or_else(|| slot_of(&read.query).map(|slot| region.slots.shard(slot)));
-        let shards = reads.iter().map(|read| shard_of(read).unwrap_or(ShardId(0))).collect();
-        let queries = reads.into_iter().map(|read| read.query).collect();
-        let mut read = scatter(shards, queries, |shard, queries| self.read_batch(shard, queries)).await;
+    async fn read_batch(&self, shard: ShardId, queries: &[Query]) -> Results<Answer> {
+        let mut read = one_each(self.read_served(shard, queries).await, queries.len());
         for answer in &mut read {
             if let Ok(Answer::Withheld(region)) = answer {
                 *answer = Err(self.refused_abroad(*region));
             }
         }
         read
-    }
-
-    async fn write_batch(&self, shard: ShardId, scope: ForwardScope, mut commands: Vec<Command>) -> Results<Outcome> {
-        // Open until this returns, so that the shard remembers its answers as long as a request may be repeated.
-        let _ticket = self.request_ids.name(shard, &mut commands);
-        let age = RequestAge::new(&self.host.env);
-        if scope == ForwardScope::World && self.needs_isolation(commands.len()) {
-            return Box::pin(self.write_isolated(shard, &commands, &age)).await;
-        }
-        one_each(self.write_served((shard, scope), &commands, &age).await, commands.len())
-    }
-
-    async fn read_batch(&self, shard: ShardId, queries: Vec<Query>) -> Results<Answer> {
-        if self.needs_isolation(queries.len()) {
-            return Box::pin(self.read_isolated(shard, &queries)).await;
-        }
-        one_each(self.read_served(shard, &queries).await, queries.len())
     }
 
     /// Writes commands under the request ids that they have, at the shards that serve their slots.
@@ -169,7 +204,7 @@ impl ShardRouter {
         // An attempt that may have been applied must not be followed by one that waits for the next region to act.
         let attempts = AtomicUsize::new(0);
         let once = |lead| {
-            let is_again = attempts.fetch_add(1, Ordering::Relaxed) > 0 && scope == ForwardScope::World;
+            let is_again = attempts.fetch_add(1, Ordering::Relaxed) > 0 && scope.is_of_client();
             let failback = self.host.router.get().filter(|router| is_again && router.is_failing_back());
             match failback.map(|router| WriteError::NotActing(router.here)).or_else(|| check(lead).err()) {
                 Some(error) => Either::Left(ready(Err(error))),
@@ -218,6 +253,7 @@ impl ShardRouter {
         let writes = (shard, batch.clone());
         let call = match scope {
             ForwardScope::World => local::WRITE,
+            ForwardScope::Immediate => local::WRITE_IMMEDIATE,
             ForwardScope::For(region) if self.host.peers.supports(local::WRITE_FOR) => {
                 return self.forward(local::WRITE_FOR, (shard, lead), &(region, writes), TRY_TIMEOUT_MAX).await;
             }

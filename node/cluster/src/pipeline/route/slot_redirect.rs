@@ -12,7 +12,7 @@ use crate::{
     routing::ForwardScope,
     rpc::request_age::RequestAge,
 };
-use sojourn_core::{Answer, Command, Key, Op, Outcome, Query, Refusal, ShardId, Slot, region::RegionState};
+use sojourn_core::{Answer, Command, Key, Outcome, Query, Refusal, ShardId, Slot, region::RegionState};
 use sojourn_storage::env::millis;
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::Instant;
@@ -93,17 +93,8 @@ impl ShardRouter {
 
     /// Whether the sessions of a command are in several shards. Each region divides the slots in its own way, so what
     /// another region sends as a command for one shard may concern several here.
-    fn is_apart(&self, command: &Command) -> bool {
-        let names_several = matches!(
-            command.op,
-            Op::Rename { .. }
-                | Op::Login { .. }
-                | Op::Copy { .. }
-                | Op::ListMove { .. }
-                | Op::Exec { .. }
-                | Op::Prepared { .. }
-        );
-        names_several && next_shard(&self.host.region(), command, None).is_none()
+    pub(super) fn is_apart(&self, command: &Command) -> bool {
+        command.op.may_span_keys() && next_shard(&self.host.region(), command, None).is_none()
     }
 
     /// Sends those of `commands` on that `shard` does not serve, under the same request ids, and replaces their

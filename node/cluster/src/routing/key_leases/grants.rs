@@ -99,34 +99,39 @@ impl SessionRouter {
     ///
     /// # Errors
     /// This node does not lead the shard.
-    pub(crate) async fn recall_outdated<'a>(
+    pub(crate) async fn recall_outdated(
         &self,
         held: &Shard,
-        keys: impl IntoIterator<Item = &'a Key>,
+        keys: &[&Key],
         caller: Option<RegionId>,
     ) -> Result<(), WriteError> {
-        let recalls = {
-            let region = self.agreed.machine().now();
-            let mut keys = keys.into_iter().filter(|key| consistency(&region, key) == Consistency::Strong).peekable();
-            if keys.peek().is_none() {
-                return Ok(());
-            }
-            self.with_leases(held, |table, state, now_ms| {
-                let mut recalls = BTreeSet::from_iter(table.inherited(None, now_ms));
-                for (key, record) in keys.filter_map(|key| Some((key, state.record(key)?))) {
-                    recalls.extend(table.outdated(key, (record.home, version_of(record)), caller, now_ms));
-                }
-                recalls
-            })?
-        };
+        let recalls = self.outdated_leases(held, keys, caller)?;
         if !recalls.is_empty() {
             Box::pin(self.recall(held, recalls)).await;
         }
         Ok(())
     }
 
+    /// The leases that this would recall.
+    pub(in crate::routing) fn outdated_leases(
+        &self,
+        held: &Shard,
+        keys: &[&Key],
+        caller: Option<RegionId>,
+    ) -> Result<BTreeSet<Recall>, WriteError> {
+        let region = self.agreed.machine().now();
+        let keys = Vec::from_iter(keys.iter().copied().filter(|key| consistency(&region, key) == Consistency::Strong));
+        if keys.is_empty() {
+            return Ok(BTreeSet::new());
+        }
+        self.with_leases(held, |table, state, now_ms| {
+            let current = |key: &Key| state.record(key).map(|record| (record.home, version_of(record)));
+            table.recalls_before_reply(&keys, current, caller, now_ms)
+        })
+    }
+
     /// Waits until each lease is given up or has ended.
-    pub(super) async fn recall(&self, held: &Shard, recalls: BTreeSet<Recall>) {
+    pub(in crate::routing) async fn recall(&self, held: &Shard, recalls: BTreeSet<Recall>) {
         if !recalls.is_empty() {
             self.waits.count(WaitReason::Recall);
         }

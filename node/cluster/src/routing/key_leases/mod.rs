@@ -1,29 +1,23 @@
 //! Carries out the lease protocol of `strong` and `bounded` namespaces. [`sojourn_core::key_leases`] has its rules; this module has the IO.
-//!
-//! - `grants`: answers other regions' requests, and recalls their leases.
-//! - `reads`: obtains and renews this region's leases.
-//! - `creation`: reserves keys before writes that may create them.
 
-mod creation;
 mod grants;
-mod reads;
 
 pub(crate) use grants::LeaseReply;
-pub(super) use reads::take_lease;
 
 use super::SessionRouter;
 use crate::shards::{Shard, ShardLeases};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{
-    Key, State,
+    Answer, Key, RegionId, Stamp, State,
     key_leases::{KeyLeases, LEASE_MS, Tenure},
     policy::Consistency,
     region::RegionState,
+    request_routing::Logouts,
 };
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    collections::BTreeSet,
+    sync::atomic::{AtomicU64, Ordering},
 };
 
 /// The format since which regions grant each other leases on keys.
@@ -39,7 +33,7 @@ impl SessionRouter {
         self.reserves_by(&self.agreed.machine().now(), key)
     }
 
-    fn reserves_by(&self, region: &RegionState, key: &Key) -> bool {
+    pub(super) fn reserves_by(&self, region: &RegionState, key: &Key) -> bool {
         let namespace = region.namespaces.get(&key.namespace());
         self.written.now() >= KEY_LEASES_SINCE && namespace.is_some_and(|namespace| namespace.policy.reserves_keys())
     }
@@ -51,7 +45,19 @@ impl SessionRouter {
         if now_ms >= leases.pruned_ms.load(Ordering::Relaxed) + LEASE_MS / 2 {
             leases.pruned_ms.store(now_ms, Ordering::Relaxed);
             leases.table.lock().prune(now_ms);
+            leases.contention.lock().prune(now_ms);
+            if let Ok(now) = held.proposer.lead() {
+                self.logouts(held, now).prune(now);
+            }
         }
+    }
+
+    /// What this leader knows about shortened sessions. Locked before the shard's state.
+    pub(super) fn logouts<'a>(&self, held: &'a Shard, now: Stamp) -> MutexGuard<'a, Logouts> {
+        let (term, slots_changed) = (held.group.leading_term().unwrap_or_default(), held.group.machine().turned());
+        let mut logouts = self.shard_leases(held).logouts.lock();
+        logouts.observe(Tenure { term, slots_changed }, now);
+        logouts
     }
 
     /// Passes the table to `work`, with the shard's state and the time.
@@ -73,11 +79,13 @@ impl SessionRouter {
         }))
     }
 
-    fn shard_leases<'a>(&self, held: &'a Shard) -> &'a ShardLeases {
+    pub(crate) fn shard_leases<'a>(&self, held: &'a Shard) -> &'a ShardLeases {
         held.key_leases.get_or_init(|| {
             let others = self.regions.regions();
             ShardLeases {
-                table: Arc::new(Mutex::new(KeyLeases::new(self.here, others.iter().copied().collect(), self.plants))),
+                table: Mutex::new(KeyLeases::new(self.here, others.iter().copied().collect(), self.plants)),
+                logouts: Mutex::default(),
+                contention: Mutex::default(),
                 recalling_all: others.into_iter().map(|region| (region, tokio::sync::Mutex::new(()))).collect(),
                 pruned_ms: AtomicU64::new(0),
             }
@@ -92,4 +100,12 @@ pub(super) fn consistency(region: &RegionState, key: &Key) -> Consistency {
         .get(&key.namespace())
         .map(|namespace| namespace.policy.effective_consistency())
         .unwrap_or_default()
+}
+
+/// Turns an answer with a lease into an ordinary one. Returns the rivals that it named, or `None` if it had no lease.
+pub(super) fn take_lease(answer: &mut Answer) -> Option<BTreeSet<RegionId>> {
+    let Answer::Leased { view, token, rivals } = answer else { return None };
+    let rivals = std::mem::take(rivals);
+    *answer = Answer::Seen { view: view.take(), token: *token, age_ms: 0 };
+    Some(rivals)
 }

@@ -1,6 +1,23 @@
-//! Decides which region serves a request for a key. Reads, writes and lease renewals all begin with [`route`].
+//! The request planner: given a request and what its shard knows, it names the next step. The cluster crate's `routing` executes them.
 //!
-//! A read for another region may still be answered from the local replica: see [`crate::replica_reads`] and [`crate::key_leases`].
+//! [`plan_read`] and [`plan_write`] begin with [`route`], which finds a key's primary. [`crate::key_leases`] says what a primary has
+//! to recall, and [`Logouts`] what another region has to confirm.
+
+mod batches;
+mod contention;
+mod logouts;
+mod move_quorum;
+mod reads;
+mod view;
+mod writes;
+
+pub use batches::{ordered_prefix, split_by_key};
+pub use contention::Contention;
+pub use logouts::{Confirmation, Logouts, may_log_out};
+pub use move_quorum::MoveQuorum;
+pub use reads::{ReadStep, plan_read};
+pub use view::{Location, Replica, RoutingPolicy, ShardView};
+pub use writes::{Findings, Primaries, WriteStep, plan_write};
 
 use crate::{Bug, Key, PlantedBugs, RegionId, ShardId, State, control::ControlState};
 

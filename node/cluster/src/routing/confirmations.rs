@@ -1,0 +1,144 @@
+//! What other regions have to log before a reply leaves: logouts in `strong` and `local` namespaces, and with `ack = geo` whatever
+//! is written or shown.
+
+use super::{LeaderView, waits::WaitReason};
+use crate::shards::{
+    Shard,
+    geo_acks::{RequiredAcks, WAIT_MAX},
+};
+use sojourn_consensus::{
+    shard::WriteError,
+    trace::{Reason, waiting},
+};
+use sojourn_core::{
+    Command, Key, Op, Outcome, Record,
+    policy::Consistency,
+    request_routing::{Confirmation, may_log_out},
+};
+use sojourn_storage::env::millis;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+/// For how long reads wait for a write that cannot be confirmed. Without a limit, one refused write would lock its user out until
+/// another region returns.
+const HIDDEN_MS_MAX: u64 = 60_000;
+
+/// Log entries, each with the regions that have to have it.
+pub(super) type Awaited = Vec<(RequiredAcks, u64)>;
+
+pub(super) async fn wait(held: &Shard, awaited: &Awaited) -> Result<(), WriteError> {
+    for (wanted, index) in awaited {
+        waiting(Reason::Copies, held.geo_acks.wait(wanted.clone(), *index)).await?;
+    }
+    Ok(())
+}
+
+impl LeaderView<'_> {
+    /// Predicts whether a local write will have to be confirmed as a logout.
+    pub(super) fn expects_logout(&self, command: &Command) -> bool {
+        let mut expects = false;
+        command.op.each_step(&command.key, &mut |key, op| {
+            expects |= self.record(key).is_some_and(|record| {
+                may_log_out(op, &command.rules, &record, self.now)
+                    && !self.router.logouts(self.held, self.now).is_lock(self.router.here, key, &record)
+                    && self.successors(key, &record).is_some()
+            });
+        });
+        expects
+    }
+
+    /// The logouts among commands that were just applied, in entry `index`, to the live records `before`. A sender that has added a
+    /// probe confirms its key by itself, and gets the version in that probe's outcome.
+    pub(super) fn logouts_of(
+        &self,
+        commands: &[Command],
+        before: &BTreeMap<Key, Arc<Record>>,
+        (index, outcomes): (Option<u64>, &mut [Outcome]),
+    ) -> Awaited {
+        let (mut logouts, mut found) = (self.router.logouts(self.held, self.now), BTreeMap::new());
+        for command in commands.iter().filter(|command| !command.op.concerns_no_session()) {
+            command.op.each_step(&command.key, &mut |key, op| {
+                let after = self.state(|state| state.record(key).filter(|record| state.orders(key, record)).cloned());
+                let Some(after) = after.filter(|_| *op != Op::LogoutVersion) else { return };
+                let records = (before.get(key).map(|record| &**record), &*after);
+                let wanted = logouts.classify(self.router.here, (key, op, &command.rules), records, index);
+                found.extend(wanted.map(|wanted| (key, (wanted, after))));
+            });
+        }
+        drop(logouts);
+        let mut by_sender = BTreeSet::new();
+        for (probe, outcome) in commands.iter().zip(outcomes).filter(|(command, _)| command.op == Op::LogoutVersion) {
+            by_sender.insert(&probe.key);
+            *outcome = found.get(&probe.key).map_or(Outcome::Nothing, |(_, record)| Outcome::Written {
+                incarnation: record.incarnation,
+                version: record.version,
+                deadline: record.deadline(),
+            });
+        }
+        found.retain(|key, _| !by_sender.contains(key));
+        let awaited = Vec::from_iter(found.into_iter().filter_map(|(key, (wanted, record))| {
+            let successors = self.successors(key, &record)?;
+            let confirmed = self.held.geo_acks.confirmed(&successors);
+            let index = match wanted {
+                Confirmation::Entry(index) => index,
+                Confirmation::LastChange => {
+                    self.held.group.machine().last_change(key, confirmed, (0, record.written))?
+                }
+            };
+            (index > confirmed).then_some((successors, index))
+        }));
+        if !awaited.is_empty() {
+            self.router.waits.count(WaitReason::Logout);
+        }
+        awaited
+    }
+
+    /// The latest writes of these keys that `ack` requires to be confirmed, and that are not yet.
+    pub(crate) fn unconfirmed(&self, keys: &[&Key]) -> Awaited {
+        let unconfirmed = |key: &&Key| {
+            let wanted = self.held.required_acks(&self.region, std::slice::from_ref(key))?;
+            let record = self.state(|state| state.record(key).filter(|record| state.orders(key, record)).cloned())?;
+            let hidden_ms = if self.is_leased() { HIDDEN_MS_MAX } else { millis(WAIT_MAX) };
+            let oldest = Some(self.now.saturating_sub(hidden_ms)).filter(|oldest| *oldest <= record.written)?;
+            let confirmed = self.held.geo_acks.confirmed(&wanted);
+            Some((wanted, self.held.group.machine().last_change(key, confirmed, (oldest, record.written))?))
+        };
+        keys.iter().filter_map(unconfirmed).collect()
+    }
+
+    /// Whether what was just read of a key may be shown to a client at once.
+    pub(crate) fn is_visible(&self, key: &Key) -> bool {
+        self.router.outdated_leases(self.held, &[key], None).is_ok_and(|recalls| recalls.is_empty())
+            && self.unconfirmed(&[key]).is_empty()
+    }
+
+    /// Waits until what was just read of these keys may be shown to a client, or to the region `caller`.
+    pub(crate) async fn until_visible(
+        &self,
+        keys: &[&Key],
+        caller: Option<sojourn_core::RegionId>,
+    ) -> Result<(), WriteError> {
+        let unconfirmed = self.unconfirmed(keys);
+        self.router.recall_outdated(self.held, keys, caller).await?;
+        // Twice as long as the write itself, so that a brief partition fails no read.
+        if wait(self.held, &unconfirmed).await.is_err() && self.is_leased() {
+            return wait(self.held, &unconfirmed).await;
+        }
+        Ok(())
+    }
+
+    /// Without automatic failover, a region has to keep serving while it is partitioned.
+    fn is_leased(&self) -> bool {
+        self.router.world.borrow().as_ref().is_some_and(|world| world.is_leased(self.router.here))
+    }
+
+    /// Any one of the regions that could take a session over; `None` if its logout is not confirmed.
+    fn successors(&self, key: &Key, record: &Record) -> Option<RequiredAcks> {
+        (self.consistency(key) != Consistency::Bounded && self.is_leased()).then_some(())?;
+        let regions =
+            self.router.world.borrow().as_ref()?.move_witnesses(self.router.here, record.home, key.namespace());
+        (!regions.is_empty()).then(|| RequiredAcks::some_of(1, regions, [key.slot()].into()))
+    }
+}

@@ -1,0 +1,108 @@
+//! Sends writes to their primary in another region.
+//!
+//! A region that forwards a logout could itself take over. So it waits for its own replica, which saves the primary a round trip.
+
+use super::{LeaderView, not_proposed, waits::WaitReason};
+use crate::{rpc::request_age::RequestAge, shards::geo_acks::WAIT_MAX};
+use sojourn_consensus::shard::WriteError;
+use sojourn_core::{
+    Bug, Command, Key, Op, Outcome, RegionId, Token, policy::Consistency, request_routing::may_log_out,
+};
+use std::{collections::BTreeSet, pin::pin};
+use tokio::time::{Instant, timeout_at};
+
+pub(super) async fn forward(
+    view: &LeaderView<'_>,
+    primary: RegionId,
+    commands: &[Command],
+    age: &RequestAge,
+) -> Result<Vec<Outcome>, WriteError> {
+    let LeaderView { router, held, .. } = view;
+    until_leased(view).await?;
+    if !age.may_be_sent() {
+        return Err(WriteError::NotLeader);
+    }
+    router.waits.count(WaitReason::RemoteWrite);
+    let copies = held.updated_staleness();
+    let was_found = |key| (key, copies.as_ref().is_some_and(|copies| copies.found_lately(key) == Some(primary)));
+    let keys = Vec::from_iter(commands.iter().flat_map(Command::keys).map(was_found));
+    let probes = logout_probes(view, primary, commands);
+    let written = router.regions.write(primary, [commands, &probes].concat()).await;
+    // Whatever the answers are, the writes may have been applied. The primary counts on these leases being given up.
+    let copies = held.updated_staleness().filter(|_| !router.plants.has(Bug::ForwardedWritesForgotten));
+    for (key, was_found) in keys {
+        router.shard_leases(held).table.lock().release(Some(key));
+        copies.iter().for_each(|copies| copies.note_remote_write(key, primary, was_found));
+    }
+    let mut outcomes =
+        written.into_iter().collect::<Result<Vec<_>, _>>().map_err(|error| not_proposed(primary, &error))?;
+    let versions = outcomes.split_off(commands.len().min(outcomes.len()));
+    let applied = commands.iter().zip(&outcomes).filter(|(_, outcome)| !matches!(outcome, Outcome::Refused(_)));
+    let applied = BTreeSet::from_iter(applied.flat_map(|(command, _)| command.keys()));
+    let deadline = Instant::now() + WAIT_MAX;
+    for (probe, version) in probes.iter().zip(versions) {
+        if applied.contains(&probe.key) {
+            until_replicated(view, &probe.key, version, deadline).await?;
+        }
+    }
+    Ok(outcomes)
+}
+
+/// If this region was paused for longer than its lease, the clients of these requests have asked other regions since.
+async fn until_leased(LeaderView { router, held, .. }: &LeaderView<'_>) -> Result<(), WriteError> {
+    let (began, sessions) = (Instant::now(), held.group.machine());
+    // Its own lease rules that out, also while it waits for the lease of a region that it has just taken over.
+    let own_epoch = || sessions.audit(|state| state.acts_for(router.here));
+    while !sessions.vouches(&router.leases)
+        && !own_epoch().is_some_and(|epoch| router.leases.is_valid(router.here, epoch))
+    {
+        if !router.is_failing_back() || !router.pause_for_failback(router.here, began).await {
+            return Err(WriteError::NotActing(router.here));
+        }
+    }
+    Ok(())
+}
+
+/// The commands to send after `commands`, for the logouts that this region can confirm. The primary sees to any others.
+fn logout_probes(view: &LeaderView<'_>, primary: RegionId, commands: &[Command]) -> Vec<Command> {
+    let Some(world) = view.router.world.borrow().clone().filter(|world| world.is_leased(primary)) else {
+        return Vec::new();
+    };
+    let mut keys = BTreeSet::new();
+    for command in commands {
+        command.op.each_step(&command.key, &mut |key, op| {
+            let is_likely =
+                || view.record(key).is_some_and(|record| may_log_out(op, &command.rules, &record, view.now));
+            match op {
+                Op::Run { keys: used, .. } => keys.extend(used),
+                Op::Rename { .. } | Op::Login { .. } => keys.extend([key]),
+                _ => keys.extend((op.deletes() || op.logs_out(view.now) || is_likely()).then_some(key)),
+            }
+        });
+    }
+    keys.retain(|key| view.consistency(key) != Consistency::Bounded);
+    keys.retain(|key| world.move_witnesses(primary, primary, key.namespace()).contains(&view.router.here));
+    keys.into_iter().map(|key| Command::internal(key.clone(), Op::LogoutVersion)).collect()
+}
+
+/// Waits until the local replica has the version that a probe was answered with.
+async fn until_replicated(
+    view: &LeaderView<'_>,
+    key: &Key,
+    probed: Outcome,
+    deadline: Instant,
+) -> Result<(), WriteError> {
+    let token = match probed {
+        Outcome::Written { incarnation, version, .. } => Token { incarnation, version, ended: false },
+        Outcome::Nothing => return Ok(()),
+        _refused => return Err(WriteError::NotCopied { reached: 0 }),
+    };
+    loop {
+        let mut fed = pin!(view.held.group.machine().fed());
+        fed.as_mut().enable();
+        if view.record(key).is_some_and(|replica| token.is_reached_by(&replica)) {
+            return Ok(());
+        }
+        timeout_at(deadline, fed).await.map_err(|_| WriteError::NotCopied { reached: 0 })?;
+    }
+}

@@ -1,0 +1,238 @@
+//! Decides by their effect which writes are logouts, and so must survive the loss of their region: those that end a session or its id,
+//! or shorten its life. Locks are exempt: keys whose timeout has been short since their creation.
+
+use crate::{
+    Key, Life, Op, Record, RegionId, Rules, Stamp,
+    command::MoveStep,
+    expiry::Times,
+    key_leases::{KEYS_MAX, Tenure},
+    policy::EXACT_LIFETIME_MS_MAX,
+};
+use std::collections::BTreeMap;
+
+/// By how much a refresh may bring a deadline forward. Clients state whole seconds, and requests take time to arrive.
+const ROUNDING_MS: u64 = 2_000;
+
+/// How soon after a write without a TTL an `EXPIRE` counts as its second half.
+const SECOND_HALF_MS: u64 = 2_000;
+
+/// What another region has to log before a write is acknowledged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Confirmation {
+    /// The entry with this index.
+    Entry(u64),
+    /// The key's last change. That may be an earlier attempt of this logout.
+    LastChange,
+}
+
+/// What a shard's leader knows about the sessions whose life was shortened. Their records may look like locks.
+#[derive(Debug, Default)]
+pub struct Logouts {
+    tenure: Option<Tenure>,
+    /// Of what was written until then, nothing is known.
+    since: Stamp,
+    /// By key: the index of the entry, and when to forget it.
+    shortened: BTreeMap<Key, (u64, Stamp)>,
+}
+
+impl Logouts {
+    /// Call this before each use.
+    pub fn observe(&mut self, tenure: Tenure, now: Stamp) {
+        if self.tenure != Some(tenure) || self.shortened.len() >= KEYS_MAX {
+            *self = Self { tenure: Some(tenure), since: now, shortened: BTreeMap::new() };
+        }
+    }
+
+    /// Frees the memory of sessions that have ended, or no longer look like locks.
+    pub fn prune(&mut self, now: Stamp) {
+        self.shortened.retain(|_, (_, until)| now < *until);
+    }
+
+    /// Whether a record in region `here` is known to be a lock.
+    pub fn is_lock(&self, here: RegionId, key: &Key, record: &Record) -> bool {
+        let is_as_created = record.life == Life::Live && record.written <= record.incarnation.stamp;
+        let is_observed = record.incarnation.stamp > self.since && record.incarnation.region == here;
+        record.is_brief() && (is_as_created || is_observed) && !self.shortened.contains_key(key)
+    }
+
+    /// What must be confirmed after `op` was applied in the entry `index`, or answered from memory. `before` is the live record
+    /// from when it was proposed.
+    pub fn classify(
+        &mut self,
+        here: RegionId,
+        (key, op, rules): (&Key, &Op, &Rules),
+        (before, after): (Option<&Record>, &Record),
+        index: Option<u64>,
+    ) -> Option<Confirmation> {
+        if before.is_none() && after.life == Life::Live {
+            self.shortened.remove(key);
+            return None;
+        }
+        if self.is_lock(here, key, before.unwrap_or(after)) {
+            return None;
+        }
+        // A rename between shards is confirmed when it is settled, and a burial with the delete that follows it.
+        if matches!(op, Op::Bury | Op::Move { step: MoveStep::Depart { .. } }) {
+            return None;
+        }
+        let forget_at = after.written.saturating_add(EXACT_LIFETIME_MS_MAX);
+        let earlier = self.shortened.get_mut(key).map(|(index, until)| {
+            *until = if after.is_brief() { forget_at } else { *until };
+            Confirmation::Entry(*index)
+        });
+        let Some(before) = before.filter(|_| !after.is_expiry()) else {
+            let may_repeat = op.deletes()
+                || may_empty(op, 0)
+                || sets_deadline(op)
+                || matches!(op, Op::Move { .. } | Op::Rename { .. } | Op::Login { .. });
+            return may_repeat.then_some(Confirmation::LastChange);
+        };
+        if after.life != Life::Live || after.incarnation != before.incarnation {
+            return Some(index.map_or(Confirmation::LastChange, Confirmation::Entry));
+        }
+        let Record { idle_timeout_ms, idle_deadline, absolute_deadline, .. } = *after;
+        let times = Times { idle_timeout_ms, idle_deadline, absolute_deadline };
+        if let Some(index) = index.filter(|_| shortens(before, &times, rules, after.written)) {
+            self.shortened.insert(key.clone(), (index, forget_at));
+            return Some(Confirmation::Entry(index));
+        }
+        let may_repeat_inherited = before.is_brief() && before.written <= self.since && sets_deadline(op);
+        earlier.or(may_repeat_inherited.then_some(Confirmation::LastChange))
+    }
+}
+
+/// Predicts whether `op` will end or shorten the session `record`. A wrong guess only costs time.
+pub fn may_log_out(op: &Op, rules: &Rules, record: &Record, now: Stamp) -> bool {
+    match op {
+        Op::Move { step } => matches!(step, MoveStep::Settle { .. }),
+        _ if record.life != Life::Live => op.deletes(),
+        Op::Rename { .. } | Op::Login { .. } => true,
+        Op::Set { expiry, .. }
+        | Op::SetExpiry { expiry, .. }
+        | Op::GetExpire { expiry }
+        | Op::CompareExpire { expiry, .. }
+        | Op::Restore { expiry, .. }
+        | Op::Put { expiry, .. }
+        | Op::Patch { expiry, .. } => {
+            let times = Times::after(now, rules, *expiry, Some(record));
+            times.idle_deadline <= now || shortens(record, &times, rules, now)
+        }
+        _ => op.deletes() || may_empty(op, record.field_count()),
+    }
+}
+
+fn sets_deadline(op: &Op) -> bool {
+    matches!(op, Op::SetExpiry { .. } | Op::GetExpire { .. } | Op::CompareExpire { .. })
+}
+
+/// Whether `op` may remove the last of so many fields.
+fn may_empty(op: &Op, fields: u64) -> bool {
+    match op {
+        Op::HashRemove { names } | Op::SetRemove { members: names } | Op::SortedRemove { members: names } => {
+            names.len() as u64 >= fields
+        }
+        Op::SetPop { count, .. } | Op::SortedPop { count, .. } | Op::ListPop { count, .. } => *count >= fields,
+        Op::ListMove { .. } => fields <= 1,
+        Op::SortedRemoveByScore { .. }
+        | Op::SortedRemoveByRank { .. }
+        | Op::ListTrim { .. }
+        | Op::ListRemove { .. } => true,
+        _ => false,
+    }
+}
+
+fn shortens(before: &Record, after: &Times, rules: &Rules, now: Stamp) -> bool {
+    if after.deadline().saturating_add(ROUNDING_MS) >= before.deadline() {
+        return false;
+    }
+    // A new leader logs the latest deadline that its predecessor can have granted, which the next refresh takes back.
+    let is_refresh =
+        before.idle_timeout_ms > 0 && after.idle_timeout_ms.abs_diff(before.idle_timeout_ms) <= ROUNDING_MS;
+    let has_no_ttl = before.idle_timeout_ms == rules.capped_ms(rules.idle_timeout_ms);
+    let first_half =
+        if after.idle_timeout_ms > EXACT_LIFETIME_MS_MAX { before.written } else { before.incarnation.stamp };
+    let is_first_ttl = has_no_ttl && now <= first_half.saturating_add(SECOND_HALF_MS);
+    !is_refresh && !is_first_ttl
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Command, Condition, Expiry, Fields, NamespaceId, State, command::ExpireCondition};
+
+    const HERE: RegionId = RegionId(0);
+
+    fn key(id: &str) -> Key {
+        Key::new(NamespaceId(0), id.as_bytes()).expect("an id")
+    }
+
+    fn set(expiry: Expiry) -> Op {
+        Op::Set { value: Box::default(), expiry, condition: Condition::Always, get: false, owner: None }
+    }
+
+    fn after(seconds: u64) -> Expiry {
+        if seconds == 0 { Expiry::At { ms: 0 } } else { Expiry::After { ms: seconds * 1_000 } }
+    }
+
+    fn expire(seconds: u64) -> Op {
+        Op::SetExpiry { expiry: after(seconds), condition: ExpireCondition::Always }
+    }
+
+    /// Applies operations `pause_ms` apart, the last one in `term`, and returns what each has to have confirmed.
+    fn confirmations(pause_ms: u64, term: u64, ops: &[Op]) -> Vec<Option<Confirmation>> {
+        let (mut state, mut logouts, key) = (State::new(HERE, 1), Logouts::default(), key("s"));
+        logouts.observe(Tenure { term: 1, slots_changed: 0 }, 0);
+        let apply = |(index, op): (u64, &Op)| {
+            let (now, command) = (index * pause_ms, Command::internal(key.clone(), op.clone()));
+            if index == ops.len() as u64 {
+                logouts.observe(Tenure { term, slots_changed: 0 }, now);
+            }
+            let before = state.record(&key).filter(|record| record.is_live(now)).cloned();
+            state.apply(now, command.clone(), &mut Vec::new());
+            let records = (before.as_deref(), &**state.record(&key).expect("a record"));
+            let wanted = logouts.classify(HERE, (&key, op, &command.rules), records, Some(index));
+            if wanted == Some(Confirmation::Entry(index)) {
+                assert!(may_log_out(op, &command.rules, &before.expect("a session"), now), "{op:?} was not predicted");
+            }
+            wanted
+        };
+        (1..).zip(ops).map(apply).collect()
+    }
+
+    #[test]
+    fn whatever_ends_or_shortens_a_session_is_confirmed() {
+        let rename = Op::Rename { to: key("new"), replace: true };
+        for logout in [Op::Destroy, Op::GetDelete, expire(0), expire(1), expire(600), set(after(60)), rename] {
+            let ops = [set(after(3_600)), logout];
+            assert_eq!(confirmations(10, 1, &ops), [None, Some(Confirmation::Entry(2))], "{ops:?}");
+        }
+        let fields = Fields::from_slices(vec![(b"a", b"1"), (b"b", b"2")]);
+        let remove = |name: &[u8]| Op::HashRemove { names: vec![name.into()] };
+        let ops = [Op::HashSet { fields, only_new: false }, remove(b"a"), remove(b"b"), remove(b"b")];
+        assert_eq!(
+            confirmations(10, 1, &ops),
+            [None, None, Some(Confirmation::Entry(3)), Some(Confirmation::LastChange)]
+        );
+        assert_eq!(confirmations(5_000, 1, &[set(Expiry::Default), expire(30)])[1], Some(Confirmation::Entry(2)));
+    }
+
+    #[test]
+    fn a_shortened_session_is_no_lock_even_to_the_next_leader() {
+        for (term, of_retry) in [(1, Confirmation::Entry(2)), (2, Confirmation::LastChange)] {
+            let last = |op| confirmations(10, term, &[set(after(3_600)), expire(30), op])[2];
+            assert_eq!((last(Op::Destroy), last(expire(30))), (Some(Confirmation::Entry(3)), Some(of_retry)));
+        }
+    }
+
+    #[test]
+    fn locks_saves_and_refreshes_stay_local() {
+        for (term, ops) in [
+            (2, vec![set(after(30)), Op::Destroy]),
+            (1, vec![set(after(30)), expire(60), expire(5), Op::Destroy, Op::Destroy]),
+            (1, vec![set(Expiry::Default), expire(10), Op::Destroy]),
+            (2, vec![set(after(3_600)), expire(3_599), set(after(3_598)), set(Expiry::Default), expire(3_600)]),
+        ] {
+            assert_eq!(confirmations(10, term, &ops), vec![None; ops.len()], "{ops:?}");
+        }
+    }
+}
