@@ -137,7 +137,7 @@ impl Plan {
             losses: 3,
             region_losses: 20,
             losses_by_hand: false,
-            lease: Duration::from_secs(10),
+            lease: Duration::from_millis(sojourn_core::lease::LEASE_MS_DEFAULT),
             takeover_max: Duration::from_secs(60),
             revocations: 500,
             destroys: 10_000,

@@ -5,8 +5,8 @@
 //! declared lost only when its lease must have ended. By then it has stopped acknowledging writes, so fencing it
 //! takes nothing away from anybody, and the wait for the old lease is over as soon as the fence is applied.
 //!
-//! A region that is lost right after it took over again is replaced like any other. No damping is needed, because
-//! home regions get the right to act back only when an operator says so, or when nobody else may serve some of their sessions.
+//! [`plan`] is for a leader that grants the leases itself. With grantors, [`crate::liveness`] decides who is lost, and
+//! [`plan_handover`] does the rest.
 
 use crate::{
     control::{Cause, ControlCommand, ControlState, Handover, Phase, Region, Step, Successors},
@@ -95,11 +95,16 @@ impl Observed {
     /// Whether a region may still write for any home region. If a region without leases is available but has not
     /// answered, a session that was on its way to it may have arrived there, so no other region may act for the
     /// session yet.
-    fn may_write(&self, state: &ControlState, region: &Region, patience: &FailoverTimeouts) -> bool {
+    pub fn may_write(&self, state: &ControlState, region: &Region, patience: &FailoverTimeouts) -> bool {
         if !state.is_leased(region.id) {
             return self.is_there(region.id, patience);
         }
-        let mut acts_for = state.regions.values().filter(|home| home.holders().contains(&region.id));
+        // An unhealthy region is fenced while its leases are still valid.
+        let is_fenced = |home: &Region| {
+            let Phase::Fenced(handover) = &home.phase else { return false };
+            handover.unreleased().any(|holder| holder == region.id) && !handover.given_up.contains(&region.id)
+        };
+        let mut acts_for = state.regions.values().filter(|home| home.holders().contains(&region.id) || is_fenced(home));
         acts_for.any(|home| self.grants.quiet_ms(home.id, region.id, self.now_ms) < assumed_ms(home.lease_ms_max))
     }
 
@@ -112,17 +117,22 @@ impl Observed {
 
 /// The next automatic command, if any. Handovers in progress come before new ones.
 pub fn plan(state: &ControlState, observed: &Observed, patience: &FailoverTimeouts) -> Option<ControlCommand> {
+    plan_handover(state, observed, patience).or_else(|| {
+        let lost = state.regions.values().find(|region| is_lost(state, region, observed, patience))?;
+        Some(ControlCommand::Fence { region: lost.id, cause: Cause::Lost, at: observed.wall })
+    })
+}
+
+/// The next step of a handover in progress, or the failback of a region whose sessions nobody else may serve.
+pub fn plan_handover(state: &ControlState, observed: &Observed, patience: &FailoverTimeouts) -> Option<ControlCommand> {
     let mut steps = state.regions.values().filter_map(|home| Some((home, plan_step(state, home, observed, patience)?)));
     if let Some((home, step)) = steps.next() {
         return Some(ControlCommand::Handover { home: home.id, epoch: home.epoch, step });
     }
     let waits =
         |home: &&Region| matches!(home.phase, Phase::Returning(_)) && home.may_act_again() && state.is_closed(home);
-    if let Some(home) = state.regions.values().filter(waits).find(|home| observed.is_there(home.id, patience)) {
-        return Some(ControlCommand::Failback { region: home.id, at: observed.wall });
-    }
-    let lost = state.regions.values().find(|region| is_lost(state, region, observed, patience))?;
-    Some(ControlCommand::Fence { region: lost.id, cause: Cause::Lost, at: observed.wall })
+    let home = state.regions.values().filter(waits).find(|home| observed.is_there(home.id, patience))?;
+    Some(ControlCommand::Failback { region: home.id, at: observed.wall })
 }
 
 fn is_lost(state: &ControlState, region: &Region, observed: &Observed, patience: &FailoverTimeouts) -> bool {
@@ -161,7 +171,7 @@ fn plan_step(state: &ControlState, home: &Region, observed: &Observed, patience:
                 }
                 // The home region was about to take over. If it cannot, the regions that acted continue without it,
                 // but not immediately.
-                if waited_ms < patience.silence_ms_max {
+                if waited_ms < patience.silence_ms_max && !home.away {
                     return None;
                 }
             }

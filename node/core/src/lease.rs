@@ -4,12 +4,22 @@
 //! All times are milliseconds of one machine's CLOCK_BOOTTIME, which keeps running while the machine sleeps. No two
 //! machines share this clock, so only durations can be compared, and only as exactly as clocks run at the same rate
 //! ([`DRIFT_PPM_MAX`]). A holder counts from when it *sent* its request, so a delayed answer never extends its lease;
-//! the control group's leader counts from when it granted the lease. The holder subtracts a margin for drift and the
-//! leader adds one. Hence the invariant: a lease ends for its holder before it ends for the leader that granted it.
+//! a grantor counts from when it granted the lease. The holder subtracts a margin for drift and the grantor adds one.
+//! Hence the invariant: a lease ends for its holder before it ends for whoever granted it.
 //!
-//! The leader grants leases only while a quorum confirms its leadership. So any lease from an earlier leader was
-//! requested before this leader's term, and [`Grants::quiet_ms`] does not have to know about other leaders. At best,
-//! their quorum remembers when it last confirmed one of them ([`Grants::counting_from`]).
+//! A lease needs a majority of the [grantors](crate::control::Grantors), and no leader. Before another region takes over,
+//! the control group's leader [polls](Poll) a majority too. The two share a grantor, which either reports the lease or
+//! has refused it. `tests/region_lease_model` checks this.
+//!
+//! Until there are grantors, as in format 12, the leader grants leases while a quorum confirms its leadership. So any
+//! lease from an earlier leader was requested before this leader's term. At best, their quorum remembers when it last
+//! confirmed one of them ([`Grants::counting_from`]).
+
+mod grantor;
+mod poll;
+
+pub use grantor::{GrantReport, Grantor, LeaseRequest};
+pub use poll::{Poll, is_majority};
 
 use crate::ids::RegionId;
 use std::collections::BTreeMap;
@@ -27,8 +37,13 @@ pub const LEASE_MS_MIN: u64 = 1_000;
 /// The longest lease.
 pub const LEASE_MS_MAX: u64 = 600_000;
 
-/// The length of leases in a new world.
-pub const LEASE_MS_DEFAULT: u64 = 10_000;
+/// The length of leases in a new world. It outlasts a pause of two seconds.
+pub const LEASE_MS_DEFAULT: u64 = 3_000;
+
+/// How often a node renews its leases with the grantors. A pause that is this much shorter than the lease is harmless.
+pub fn renewal_ms(lease_ms: u64) -> u64 {
+    (lease_ms / 8).clamp(250, 1_000)
+}
 
 /// A lease lasts at least this many round trips between the regions that are farthest apart: renewing one takes two, and
 /// a packet may be lost on the way.
@@ -83,8 +98,8 @@ impl Lease {
     }
 }
 
-/// The leases that may be valid, as far as the control group's leader knows.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The leases that may be valid, as far as the control group's leader or a grantor knows.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Grants {
     /// When this leader's term began.
     since_ms: u64,

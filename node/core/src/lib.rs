@@ -21,6 +21,7 @@ pub mod glob;
 pub mod ids;
 pub mod key_leases;
 pub mod lease;
+pub mod liveness;
 pub mod merge;
 pub mod migration;
 pub mod minted_ids;

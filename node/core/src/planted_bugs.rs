@@ -77,7 +77,7 @@ pub enum Bug {
     AnswersWhenDeposed,
     /// A lease is counted from when its grant arrived instead of from when it was requested.
     LeaseFromReceipt,
-    /// A new leader of the control group assumes that its predecessor granted no leases.
+    /// The leader of the control group assumes that no other node has granted leases.
     SkipsOldLease,
     /// After a failover, writes of the old and the acting region are compared by version number alone, ignoring their
     /// epochs.

@@ -157,9 +157,9 @@ pub const KEYS: &[Key] = &[
     typed(
         "world.lease",
         Form::Duration(LEASE_MS_MIN, LEASE_MS_MAX),
-        Some("10s"),
-        "Lease duration at bootstrap: how long an isolated region may accept writes under automatic failover. Allow \
-         at least five round trips. Change with `sojourn region policy`",
+        Some("3s"),
+        "Lease duration at bootstrap: how long an isolated region may accept writes under automatic failover. It is \
+         raised to at least five round trips. Change with `sojourn region policy`",
     ),
     typed(
         "world.areas",

@@ -319,7 +319,7 @@ mod tests {
             let config = with(&[&[regions, SECRET, WORLD], more].concat()).expect("a good configuration");
             (config.other_regions.failover, config.other_regions.lease_ms)
         };
-        assert_eq!(decided(three, &[]), (FailoverMode::Automatic, 10_000));
+        assert_eq!(decided(three, &[]), (FailoverMode::Automatic, 3_000));
         assert_eq!(decided(REGIONS, &[("world.lease", "2s")]), (FailoverMode::Operator, 2_000));
         assert_eq!(decided(three, &[("world.failover", "operator")]).0, FailoverMode::Operator);
     }

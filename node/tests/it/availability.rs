@@ -9,7 +9,7 @@ use std::thread;
 
 #[test]
 fn a_region_that_loses_its_quorum_is_failed_over() {
-    let cluster = crate::spec("na,eu,apac", 3).dev();
+    let cluster = crate::spec_with_defaults("na,eu,apac", 3).dev();
     let status = || cluster.shown_at(eu(0) + 1, &["region", "status"]);
     until("all nodes vote", || status()["control"]["voters"].as_array().is_some_and(|voters| voters.len() == 9));
     cluster.all(na(0), 4, "SET s:{} kept EX 3600", "+OK");

@@ -58,8 +58,15 @@ fn sojourn() -> Command {
     Command::new(program())
 }
 
-/// A cluster of it, with regions such as `na,eu` and so many nodes in each.
+/// A cluster of it, with regions such as `na,eu` and so many nodes in each. Its lease leaves a test ten seconds to restart a region,
+/// or to use one that is partitioned.
 fn spec(regions: &str, nodes: usize) -> Spec {
+    let spec = spec_with_defaults(regions, nodes);
+    if spec.regions.len() > 2 { spec.set("world.lease", "10s") } else { spec }
+}
+
+/// The same with the default lease.
+fn spec_with_defaults(regions: &str, nodes: usize) -> Spec {
     Spec { cli: Some(program().into()), ..Spec::new(regions, nodes).program(program()) }
 }
 

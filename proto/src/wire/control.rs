@@ -6,9 +6,10 @@ use sojourn_core::{
     RegionId, Slot,
     control::{
         Acting, AreaRefusal, Cause, Compliance, ControlCommand, ControlOutcome, ControlRefusal, ControlState,
-        FailoverMode, FailoverPolicy, FeedPosition, Gap, Grant, Handover, Phase, Region, Routing, Stage, Step,
-        Successors, WayBack, WorldNamespace,
+        FailoverMode, FailoverPolicy, FeedPosition, Gap, Grant, Grantors, Handover, Phase, Region, Routing, Stage,
+        Step, Successors, WayBack, WorldNamespace,
     },
+    lease::{GrantReport, LeaseRequest},
     reconciliation::Tally,
     residency::Residency,
     routing::Coordinates,
@@ -102,7 +103,11 @@ wire_struct!(ControlState {
     routing,
     @6 users,
     @11 residency,
+    @13 grantors,
 });
+wire_struct!(Grantors { nodes, since, unsealed, has_older_leases }, may_be_left_out: |grantors| grantors.nodes.is_empty());
+wire_struct!(LeaseRequest { node, seen, homes, is_healthy });
+wire_struct!(GrantReport { uptime_ms, quiet_ms });
 wire_struct!(Acting { region, epoch });
 wire_enum!(Grant { 0 => Lease { ms }, 1 => NoneNeeded });
 
@@ -131,6 +136,9 @@ wire_enum!(ControlCommand {
     @11 22 => SetAreas { areas, key, leaves_area },
     @11 23 => Comply { region, version, stage },
     @12 24 => Nominate { region, nominees },
+    @13 80 => SetGrantors { nodes },
+    @13 81 => SealGrantors { since },
+    @13 82 => ExpireLeases { since, waited_ms },
 });
 
 wire_enum!(Step {

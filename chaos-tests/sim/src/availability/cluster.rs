@@ -35,8 +35,9 @@ use std::{
 };
 use tokio::{io::DuplexStream, time::sleep};
 
-/// The lease of [`Fault::ShorterLease`].
-pub const SHORT_LEASE_MS: u64 = 4_000;
+/// The lease of [`Fault::ShorterLease`], before and after the change.
+const LONG_LEASE_MS: u64 = 10_000;
+pub const SHORT_LEASE_MS: u64 = LEASE_MS_DEFAULT;
 
 /// How much longer than the delay a frame may take.
 pub const JITTER: Duration = Duration::from_millis(2);
@@ -69,6 +70,7 @@ impl Node {
 impl Cluster {
     pub fn start(plan: &Plan, scenario: &Scenario, rng: &mut StdRng) -> Self {
         let (wan, consistency) = (SimulatedNetwork::far(), scenario.consistency);
+        let lease_ms = if scenario.fault == Fault::ShorterLease { LONG_LEASE_MS } else { LEASE_MS_DEFAULT };
         let neighbour = |region: usize| {
             let entrances = Node::all_in(region).map(|node| node.id().0.to_string()).collect();
             (RegionId(region as u16), Neighbour { name: REGIONS[region].to_owned(), entrances })
@@ -80,7 +82,7 @@ impl Cluster {
                 neighbours: (0..REGIONS.len()).filter(|other| *other != region).map(neighbour).collect(),
                 bounds: StreamBounds::default(),
                 mint_key: MintKey::new([7; 32]),
-                founding: ControlOptions { failover: FailoverMode::Automatic, lease_ms: LEASE_MS_DEFAULT, consistency },
+                founding: ControlOptions { failover: FailoverMode::Automatic, lease_ms, consistency },
                 old_stores: None,
                 has_default_intervals: true,
             };

@@ -64,28 +64,13 @@ impl Context<'_> {
         judge_with_extra(self.scenario, request, round_trips).is_none()
     }
 
-    /// Whether a failover may still be in progress, at the speed that it has with the default lease.
+    /// Whether a failover may still be in progress, or its successor waits for inherited key leases.
     fn is_failing_over(&self) -> bool {
-        self.loses_region() && self.began_within(if self.has(Fault::NoQuorum) { 24 } else { 20 })
+        self.scenario.fault.failover_within().is_some_and(|within| self.began_within(within.as_secs() + 4))
     }
 }
 
 pub const ALL: &[ExpectedFailure] = &[
-    ExpectedFailure {
-        name: "one-node-stops-all-regions",
-        fault: Fault::NodeKilled,
-        matches: |run, symptom| {
-            let Scenario { fault, victim, control_leader, .. } = run.scenario;
-            let is_electing = fault.is_of_one_node() && victim == control_leader;
-            is_electing && run.began_within(30) && is_of_expired_lease(run, symptom)
-        },
-    },
-    // The control group's timeouts follow the round trip too slowly, so it has no leader and all leases end.
-    ExpectedFailure {
-        name: "delay-jump-stops-all-regions",
-        fault: Fault::DelayJump,
-        matches: |run, symptom| run.has(Fault::DelayJump) && is_of_expired_lease(run, symptom),
-    },
     // A probe that is late makes its link count as cut, and frames wait for the search for a relay.
     ExpectedFailure {
         name: "delay-jump-looks-like-a-partition",
@@ -184,32 +169,9 @@ pub const ALL: &[ExpectedFailure] = &[
         matches: |run, symptom| matches!(symptom, Unserved(_, Coordinating)) && run.is_failing_over(),
     },
     ExpectedFailure {
-        name: "election-outlasts-short-leases",
-        fault: Fault::ShorterLease,
-        matches: |run, symptom| {
-            let is_electing = run.scenario.victim.region == run.scenario.control_leader.region && run.began_within(10);
-            run.has(Fault::ShorterLease) && is_electing && is_of_expired_lease(run, symptom)
-        },
-    },
-    ExpectedFailure {
         name: "shared-connection-stalls",
         fault: Fault::RegionFrozen,
         matches: |run, symptom| matches!(symptom, BlockedConnection) && (run.is_failing_over() || run.began_within(8)),
-    },
-    ExpectedFailure {
-        name: "flapping-region-is-not-failed-over",
-        fault: Fault::Flapping,
-        matches: |run, symptom| run.has(Fault::Flapping) && is_of_missing_failover(symptom),
-    },
-    ExpectedFailure {
-        name: "stalled-region-is-not-failed-over",
-        fault: Fault::StalledDisks,
-        matches: |run, symptom| run.has(Fault::StalledDisks) && is_of_missing_failover(symptom),
-    },
-    ExpectedFailure {
-        name: "shorter-lease-has-no-effect",
-        fault: Fault::ShorterLease,
-        matches: |_, symptom| matches!(symptom, LeaseOverrun),
     },
     ExpectedFailure {
         name: "returning-region-dies-unnoticed",
@@ -261,22 +223,6 @@ pub const ALL: &[ExpectedFailure] = &[
         matches: |_, symptom| matches!(symptom, Unserved(request, _) if request.operation == Operation::Move && request.home == Home::Anywhere && !request.failed_with("no reply")),
     },
 ];
-
-fn is_of_expired_lease(run: &Context<'_>, symptom: Symptom<'_>) -> bool {
-    let Unserved(request, _) = symptom else { return false };
-    match (request.operation, request.home) {
-        // These get the same error in a healthy cluster, and have their own entries.
-        (Operation::Lock | Operation::Move, Home::Anywhere) => false,
-        // An operator's move waits for the lease.
-        (Operation::Move, Home::In(_)) => true,
-        // A region without a lease does not vouch for its stream, so replicas grow too old to answer.
-        _ => request.failed_with("no primary") || request.may_use_replicas(run.scenario) && run.is_late_by(request, 1),
-    }
-}
-
-fn is_of_missing_failover(symptom: Symptom<'_>) -> bool {
-    matches!(symptom, Unserved(_, Dependent | Coordinating) | BlockedConnection | WrongStatus("serving"))
-}
 
 /// The name of the expected failure that explains a symptom at `now`.
 pub fn find(scenario: &Scenario, now: Duration, symptom: Symptom<'_>) -> Option<&'static str> {

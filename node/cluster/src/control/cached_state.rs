@@ -181,7 +181,7 @@ impl Controller for MetadataCache {
         let file = storage.control_file();
         // An error is harmless: only a node that restarts while it is cut off needs the file, and the next change
         // is written again. Who founds the control group anew waits for it.
-        keep(&host.env, file.clone(), encode(host.written().now(), &state)).await.inspect_err(|error| {
+        keep(&host.env, file.clone(), encode(self.member.format(), &state)).await.inspect_err(|error| {
             tracing::warn!(file = %file.display(), %error, "cannot write the cluster metadata cache");
         })?;
         known.note_saved(state.version);

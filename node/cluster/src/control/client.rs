@@ -50,9 +50,9 @@ impl ControlMember {
             return Some(self.decide(self.here, question.clone()).await);
         }
         let answer = if RemoteRoster::region_of(target) == Some(self.here) {
-            self.host.peers.call(local::CONTROL, RemoteRoster::node_of(target), question, timeout)
+            self.host.peers.call_in(self.format(), local::CONTROL, RemoteRoster::node_of(target), question, timeout)
         } else {
-            self.peers.call(remote::CONTROL, target, question, timeout)
+            self.peers.call_in(self.format(), remote::CONTROL, target, question, timeout)
         };
         match answer.await {
             Ok(answer) => Some(answer),
@@ -82,7 +82,7 @@ impl ControlMember {
         let deadline = Instant::now() + self.patience(patience, 2 * ROUND_TRIPS);
         // Remove the remembered leader until it has answered: if this call is cancelled, the next one must not begin
         // with a dead node.
-        let mut hint = self.group().and_then(|group| group.leader()).or_else(|| self.leader.lock().take());
+        let mut hint = self.group().and_then(|group| group.leader()).or_else(|| self.take_remembered_leader());
         let mut turn = 0;
         loop {
             let voters = self.voters();
@@ -108,6 +108,14 @@ impl ControlMember {
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
         }
+    }
+
+    /// The node that last answered as leader, unless its region has been fenced since.
+    fn take_remembered_leader(&self) -> Option<NodeId> {
+        let leader = self.leader.lock().take()?;
+        let region = RemoteRoster::region_of(leader)?;
+        let is_away = self.known.latest().is_some_and(|known| known.regions.get(&region).is_some_and(|it| it.away));
+        (!is_away).then_some(leader)
     }
 
     /// The status of the group, if its leader answers.

@@ -67,23 +67,27 @@ impl Controller for LatencyProbe {
         let member = &self.member;
         let mut met = member.directory.others();
         met.retain(|region| member.directory.location(*region).is_some());
-        join_all(met.iter().map(|region| member.measure(*region))).await;
+        let measured_ms = join_all(met.iter().map(|region| member.measure(*region))).await;
+        // Raft's heartbeats time out at such a distance, so the group is of no use until the median has followed.
+        let heartbeat_ms = member.wanted_timing().heartbeat_ms();
+        let has_jumped = measured_ms.into_iter().flatten().min() > Some(heartbeat_ms);
         let is_complete = !met.is_empty() && member.distances.lock().are_known(&met);
-        Ok(if is_complete { Next::Scheduled } else { Next::Within(MEASURE_SOON) })
+        Ok(if is_complete && !has_jumped { Next::Scheduled } else { Next::Within(MEASURE_SOON) })
     }
 }
 
 impl ControlMember {
-    async fn measure(self: &Arc<Self>, region: RegionId) {
+    async fn measure(self: &Arc<Self>, region: RegionId) -> Option<u64> {
         let any = || self.directory.nodes_for(region, Slot::default()).first().copied();
-        let Some(node) = self.directory.voter(region).or_else(any) else { return };
-        let began = Instant::now();
-        if let Some(Answer::Distance { longest_ms }) = self.ask(node, &Question::Distance, ANSWER_TIMEOUT).await {
-            let round_trip_ms = millis(began.elapsed());
-            let mut distances = self.distances.lock();
-            distances.measured.entry(region).or_default().note(round_trip_ms);
-            distances.told_ms.insert(region, longest_ms);
-        }
+        let (node, began) = (self.directory.voter(region).or_else(any)?, Instant::now());
+        let Answer::Distance { longest_ms } = self.ask(node, &Question::Distance, ANSWER_TIMEOUT).await? else {
+            return None;
+        };
+        let round_trip_ms = millis(began.elapsed());
+        let mut distances = self.distances.lock();
+        distances.measured.entry(region).or_default().note(round_trip_ms);
+        distances.told_ms.insert(region, longest_ms);
+        Some(round_trip_ms)
     }
 
     /// How long to wait for something that takes up to `near` between nearby regions, and this many round trips.

@@ -16,7 +16,7 @@ use sojourn_core::{
     Bug, NodeId, RegionId,
     control::{Candidates, ControlCommand, ControlOutcome, ControlState, Founding, Region, plan_membership},
     failover::{Availability, FailoverTimeouts, Observed, plan},
-    lease::{Grants, assumed_ms, shortest_ms},
+    lease::{Grants, shortest_ms},
 };
 use sojourn_storage::env::{millis, spawn};
 use std::{
@@ -102,15 +102,15 @@ impl Controller for ControlLeader {
 
     async fn step(&mut self) -> StepResult {
         self.seen = self.member.known.version();
-        self.member.lead().await;
-        Ok(Next::Scheduled)
+        Ok(self.member.lead().await.unwrap_or(Next::Scheduled))
     }
 }
 
 impl ControlMember {
-    async fn lead(self: &Arc<Self>) {
-        let Some(group) = self.group() else { return };
-        let Some(term) = group.leading_term() else { return };
+    /// Returns when to look again, unless that is as scheduled.
+    async fn lead(self: &Arc<Self>) -> Option<Next> {
+        let group = self.group()?;
+        let term = group.leading_term()?;
         let now_ms = self.now_ms();
         // Read the state before the grants: see `ControlMember::grant`.
         let state = group.machine().now();
@@ -120,24 +120,31 @@ impl ControlMember {
         let since_ms = self.leads_since_ms(now_ms);
         memory_of_term(&mut self.led.lock(), term, since_ms).available.note(now_ms, silent_ms, break_ms_max);
         if state.world == 0 {
-            return match founding_of(group.id()) {
+            match founding_of(group.id()) {
                 Some(Founding::FIRST) | None => self.found_world(&group).await,
                 Some(founding) => self.go_on(&group, founding).await,
-            };
+            }
+            return None;
         }
         self.see_to_voters(&group, &state);
-        self.count_back(&group, &state, term).await;
+        if !state.has_grantors() {
+            self.count_back(&group, &state, term).await;
+        }
         self.name_first_areas(&group, &state).await;
         let observed = self.observed(&group, &state, term, now_ms);
         let silence_ms_max = millis(self.patience(SILENCE_MAX, ROUND_TRIPS_TO_ASK));
         let patience = FailoverTimeouts { silence_ms_max, asking_ms: lease_ms / ASKING_PER_LEASE };
-        let Some(command) = plan(&state, &observed, &patience) else { return };
+        if state.has_grantors() {
+            return Some(self.advance_failovers(&group, &state, observed, &patience).await);
+        }
+        let command = plan(&state, &observed, &patience)?;
         // Without a quorum the fence would wait in this node's log, and could hit a region that has recovered by
         // then.
         if matches!(command, ControlCommand::Fence { .. }) && !self.is_confirmed(&group).await {
-            return;
+            return None;
         }
         self.propose_change(&group, command).await;
+        None
     }
 
     /// Proposes the first entries of a world. The founding comes last, so that after a crash in between the next
@@ -180,7 +187,7 @@ impl ControlMember {
     }
 
     /// Proposes a change, and returns whether it was made.
-    async fn propose_change(&self, group: &Group, command: ControlCommand) -> bool {
+    pub(super) async fn propose_change(&self, group: &Group, command: ControlCommand) -> bool {
         let text = match &command {
             // It contains the hashes of passwords.
             ControlCommand::GoOnFrom { state } => format!("GoOnFrom {{ version: {} }}", state.version),
@@ -188,7 +195,7 @@ impl ControlMember {
             ControlCommand::SetAreas { areas, .. } => format!("SetAreas {{ areas: {areas:?} }}"),
             other => format!("{other:?}"),
         };
-        let Ok(change) = encode_change(self.host.written().now(), &command) else {
+        let Ok(change) = encode_change(self.format(), &command) else {
             tracing::debug!(
                 change = text,
                 "cluster metadata change deferred: it needs a newer data format, and the upgrade is not finalized"
@@ -241,8 +248,7 @@ impl ControlMember {
     /// were replaced, and this node has seen them being replaced. So it waits until the voters have been
     /// the same for the length of a lease.
     async fn count_back(&self, group: &Group, state: &ControlState, term: u64) {
-        let lease_ms_max = state.regions.values().map(|home| home.lease_ms_max).max().unwrap_or_default();
-        let (now_ms, over_ms) = (self.now_ms(), assumed_ms(lease_ms_max));
+        let (now_ms, over_ms) = (self.now_ms(), state.longest_lease_ms());
         let leads_long = |led: &LeaderTerm| led.is_counted || now_ms.saturating_sub(led.grants.since_ms()) >= over_ms;
         let is_known = self.led.lock().as_ref().is_none_or(leads_long);
         if is_known || now_ms.saturating_sub(self.seen.lock().voters_ms) < over_ms {

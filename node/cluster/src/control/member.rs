@@ -1,6 +1,9 @@
 //! What the tasks of a node's part in the control group share.
 
-use super::{cached_state::CachedState, distances::Distances, leader::LeaderTerm, not_agreed::NotAgreed, voter::Seen};
+use super::{
+    cached_state::CachedState, distances::Distances, leader::LeaderTerm, leases::GRANTORS_SINCE, not_agreed::NotAgreed,
+    voter::Seen,
+};
 use crate::{
     backend::Unavailable,
     controller::ControllerGroup,
@@ -23,6 +26,8 @@ use sojourn_consensus::{
 use sojourn_core::{
     NodeId, RegionId,
     control::{ControlCommand, ControlOutcome, ControlState, FailoverMode, GroupTiming},
+    lease::Grantor,
+    liveness::Liveness,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -68,6 +73,12 @@ pub(crate) struct ControlMember {
     pub leader: Mutex<Option<NodeId>>,
     /// The leases that this node has granted in the term that it leads.
     pub led: Mutex<Option<LeaderTerm>>,
+    /// The leases that this node has granted as a voter. They outlast its replica.
+    pub grantor: Mutex<Grantor>,
+    /// The heartbeats that it has received.
+    pub liveness: Mutex<Liveness>,
+    /// A version of the lease terms, and [`Self::sealed_ms`] for it.
+    pub sealed: Mutex<(u64, u64)>,
     /// When this replica saw each region change.
     pub seen: Mutex<Seen>,
     /// When a node of each region last asked something, in ms of the boot clock.
@@ -149,6 +160,9 @@ impl ControlMember {
             group: Mutex::default(),
             leader: Mutex::default(),
             led: Mutex::default(),
+            grantor: Mutex::new(Grantor::new(store.host.env().clock.boot_ms())),
+            liveness: Mutex::default(),
+            sealed: Mutex::default(),
             seen: Mutex::default(),
             asked_ms: Mutex::default(),
             complaint: Mutex::default(),
@@ -169,6 +183,10 @@ impl ControlMember {
     }
 
     pub fn take(self: &Arc<Self>, from: RegionId, question: Question, reply: Responder<Versioned<Answer>>) {
+        // A busy node must not put heartbeats at the end of its task queue.
+        if let Question::Lease { request } = &question {
+            return reply.send(&self.grant_leases(from, request));
+        }
         let member = self.clone();
         reply.spawn(async move { Ok(member.decide(from, question).await) });
     }
@@ -190,6 +208,12 @@ impl ControlMember {
     /// named its voter.
     pub fn mark(&self) -> Option<u128> {
         self.host.region().delegate.map(|delegate| delegate.mark)
+    }
+
+    /// The data format of control group messages. A node may hear of grantors before it hears that the upgrade is finalized.
+    pub fn format(&self) -> u8 {
+        let has_grantors = self.known.latest().is_some_and(|known| known.has_grantors());
+        self.host.written().now().max(if has_grantors { GRANTORS_SINCE } else { 0 })
     }
 
     pub fn now_ms(&self) -> u64 {

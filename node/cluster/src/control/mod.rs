@@ -3,7 +3,8 @@
 //! Each region names one of its nodes as its delegate, in its own log. When all regions have met and none knows of a
 //! world, the delegate of the region with the lowest number founds the group with the delegates of all others (`voter`).
 //! A region that comes later joins it. Each region then nominates up to three nodes, which keep a replica and vote. The
-//! group's leader grants leases and plans failovers (`leader`). Every other node asks its region's replicas for new
+//! voters grant leases (`leases`, `grantors`), and the leader plans failovers (`leader`, `fencing`).
+//! Every other node asks its region's replicas for new
 //! states, or those of another region if necessary (`client`), and keeps the latest one on its disk (`cached_state`).
 //!
 //! Timeouts follow the distances between the regions (`distances`). If too many regions are lost to agree on anything,
@@ -13,8 +14,11 @@ pub(crate) mod cached_state;
 pub(crate) mod client;
 pub(crate) mod distances;
 mod failback;
+mod fencing;
 mod founding_anew;
+mod grantors;
 pub(crate) mod leader;
+mod leases;
 mod member;
 pub(crate) mod namespaces;
 pub(crate) mod not_agreed;
@@ -46,6 +50,8 @@ use crate::{
 use cached_state::MetadataCache;
 use client::MetadataWatch;
 use distances::LatencyProbe;
+use fencing::LeaderEviction;
+use grantors::{GrantorChange, GrantorSync};
 use leader::ControlLeader;
 use member::ControlMember;
 use sojourn_consensus::raft::RaftServer;
@@ -120,6 +126,9 @@ impl Control {
         controllers.spawn(ControlReplica::new(member.clone()));
         controllers.spawn(MetadataWatch::new(member.clone()));
         controllers.spawn(ControlLeader::new(member.clone()));
+        controllers.spawn(GrantorSync(member.clone()));
+        controllers.spawn(GrantorChange(member.clone()));
+        controllers.spawn(LeaderEviction(member.clone()));
         controllers.spawn(LatencyProbe { member: member.clone() });
     }
 

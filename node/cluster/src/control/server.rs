@@ -28,6 +28,9 @@ impl ControlMember {
             Question::Watch { seen } => self.news(seen).await,
             Question::Propose { command } => self.change(command).await,
             Question::Renew { home, epoch, seen } => self.grant(home, epoch, from, seen).await,
+            Question::Lease { request } => self.grant_leases(from, &request),
+            Question::Poll { version } => Answer::Polled { report: self.grantor.lock().report(version, self.now_ms()) },
+            Question::Version => self.confirmed_version().await,
             Question::Figures => self.figures().await,
             Question::Distance => Answer::Distance { longest_ms: self.distances.lock().longest_here_ms() },
             Question::Held => self.held().await,
@@ -62,7 +65,7 @@ impl ControlMember {
             return Answer::Changed { outcome: ControlOutcome::Refused(refusal) };
         }
         let patience = self.patience(QUORUM_TIMEOUT, 2);
-        let change = match encode_change(self.host.written().now(), &command) {
+        let change = match encode_change(self.format(), &command) {
             Ok(change) => change,
             Err(error) => {
                 tracing::warn!(%error, "cluster metadata change deferred: cannot encode it in the current data format");
@@ -103,6 +106,15 @@ impl ControlMember {
                 Answer::Granted { grant }
             }
             Err(refusal) => Answer::Refused { refusal },
+        }
+    }
+
+    async fn confirmed_version(&self) -> Answer {
+        match self.group() {
+            Some(group) if self.is_confirmed(&group).await => {
+                Answer::Version { version: group.machine().now().version }
+            }
+            Some(_) | None => self.not_leader(),
         }
     }
 

@@ -1,7 +1,10 @@
 //! Worlds of three regions in one process and in virtual time. They meet, agree, and lose contact with each other or
-//! some of their nodes.
+//! some of their nodes. These nodes run only the control group, so its leader grants the leases, as in format 12. Those of
+//! `complete` run everything.
 
+mod complete;
 mod distances;
+mod failover;
 mod founding_anew;
 
 use super::{Answer, Question, *};

@@ -58,6 +58,8 @@ pub(super) struct Round {
     pub background: Vec<Duty>,
     /// The reports of the shards at the beginning of the round.
     pub shards: BTreeMap<ShardId, ShardReport>,
+    /// Whether all short duties were promises. The next ones follow from those without a new control state.
+    pub has_only_promised: bool,
     /// Whether any short duty was done, or why one failed.
     pub done: Result<bool, Undone>,
 }
@@ -73,6 +75,7 @@ impl Driver {
             duties.retain(|duty| !matches!(duty, Duty::Promise { home, .. } if is_missed(home)));
         }
         let (background, brief): (Vec<_>, Vec<_>) = duties.into_iter().partition(Duty::takes_long);
+        let has_only_promised = !brief.is_empty() && brief.iter().all(|duty| matches!(duty, Duty::Promise { .. }));
         let mut done = Ok(!brief.is_empty());
         for duty in brief {
             // A failed duty for one home region must not delay the others.
@@ -81,7 +84,7 @@ impl Driver {
                 done = Err(error);
             }
         }
-        Ok(Round { background, shards, done })
+        Ok(Round { background, shards, has_only_promised, done })
     }
 
     /// Starts a duty that takes long.

@@ -3,8 +3,10 @@
 //! Each node asks for leases for itself, and they hold for all shards that it leads: a lease belongs to a region, and
 //! each shard checks in its own log under which epoch it acts. Nodes that lead no shard ask too, so that the next
 //! leader of a shard need not wait for a lease. A node whose region has no quorum does not ask, so that the region is failed over.
+//!
+//! It asks the grantors (`heartbeat`) or, until there are any, the control group's leader.
 
-use super::quorum_probe::QuorumProbe;
+use super::{heartbeat::Heartbeat, quorum_probe::QuorumProbe};
 use crate::{
     control::{Control, NotAgreed, WorldWatch},
     controller::{Controller, Next, Schedule, StepError, StepResult},
@@ -15,6 +17,7 @@ use futures::future::join_all;
 use sojourn_core::{
     Bug,
     control::{ControlState, FailoverMode, Grant},
+    lease::renewal_ms,
 };
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
@@ -44,13 +47,15 @@ pub(super) struct LeaseRenewal {
     control: Control,
     quorum: QuorumProbe,
     world: WorldWatch,
+    heartbeat: Heartbeat,
     has_just_started: bool,
 }
 
 impl LeaseRenewal {
     pub fn new(store: Store, control: Control, quorum: QuorumProbe) -> Self {
         let world = WorldWatch::new(&control);
-        Self { store, control, quorum, world, has_just_started: false }
+        let heartbeat = Heartbeat::new(store.clone(), control.clone());
+        Self { store, control, quorum, world, heartbeat, has_just_started: false }
     }
 }
 
@@ -70,6 +75,16 @@ impl Controller for LeaseRenewal {
         let (leases, needs_leases) = (&self.store.host.leases, known.failover.mode == FailoverMode::Automatic);
         if std::mem::take(&mut self.has_just_started) && needs_leases {
             leases.doubt(FIRST_LEASE_WITHIN);
+        }
+        if needs_leases && known.has_grantors() {
+            let every = Duration::from_millis(renewal_ms(known.failover.lease_ms));
+            self.heartbeat.send(known, !self.quorum.is_lost());
+            if !self.heartbeat.is_connected() {
+                return Err(
+                    StepError::from("no majority of the control group's voters grants leases").retry_within(every)
+                );
+            }
+            return Ok(Next::Within(every));
         }
         if needs_leases && self.quorum.is_lost() {
             return Err(StepError::from("no shard has a reachable quorum").retry_within(ASK_AGAIN_AFTER));

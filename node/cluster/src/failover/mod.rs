@@ -11,10 +11,12 @@
 
 pub(crate) mod background;
 pub(crate) mod driver;
+mod heartbeat;
 pub(crate) mod lease_renewal;
 mod quorum_probe;
 pub(crate) mod reconcile;
 mod scheduler;
+mod stall_detector;
 pub(crate) mod start_over;
 pub(crate) mod unsettled_pages;
 

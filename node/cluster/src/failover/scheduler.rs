@@ -61,9 +61,10 @@ impl Failover {
         let pause = match round {
             // The plan may contain duties that have ended since: plan again before starting them.
             Ok(_) if !ended.is_empty() => Ok(LOOK_AGAIN_AFTER),
-            Ok(Round { background: wanted, shards, done }) => {
+            Ok(Round { background: wanted, shards, has_only_promised, done }) => {
                 self.background.replace_with(wanted, |duty| self.driver.begin(duty, known, &shards));
-                done.map(|any| if any { LOOK_AGAIN_AFTER } else { IDLE_EVERY })
+                let soon = if has_only_promised { Duration::from_millis(1) } else { LOOK_AGAIN_AFTER };
+                done.map(|any| if any { soon } else { IDLE_EVERY })
             }
             Err(error) => {
                 tracing::debug!(reason = %error, "failover controller is blocked; will retry");

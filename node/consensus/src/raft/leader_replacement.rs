@@ -26,8 +26,8 @@ use std::time::Duration;
 const TURN: Duration = Duration::from_millis(20);
 
 impl<M: Machine> RunningGroup<M> {
-    /// Looks for another leader if `gone` leads, a node whose process has ended.
-    pub(super) async fn replace_leader(&self, gone: NodeId) {
+    /// Looks for another leader if `gone` leads, a node whose process has ended or that is known to be unfit.
+    pub async fn replace_leader(&self, gone: NodeId) {
         let Some((term, leader)) = self.known_lead().filter(|(_, leader)| *leader == gone) else { return };
         // What a leader says that hands over, to those who do not succeed it: openraft has no other word for it.
         let request = TransferLeaderRequest::<Types>::new(Vote::new_committed(term, leader.0), leader.0, None);

@@ -205,6 +205,23 @@ pub enum ControlCommand {
         /// The stage that it has reached.
         stage: Stage,
     },
+    /// Replaces the nodes that grant leases: see [`super::Grantors`].
+    SetGrantors {
+        /// By their numbers between regions.
+        nodes: BTreeSet<NodeId>,
+    },
+    /// Records that no lease is granted under earlier terms any more.
+    SealGrantors {
+        /// See [`super::Grantors::since`].
+        since: u64,
+    },
+    /// Records that all leases under earlier terms have ended.
+    ExpireLeases {
+        /// See [`super::Grantors::since`].
+        since: u64,
+        /// How long ago the proposer saw that the former grantors are sealed.
+        waited_ms: u64,
+    },
     /// The first entry of a control group that was founded anew: see [`super::Founding`].
     GoOnFrom {
         /// The state to go on from.

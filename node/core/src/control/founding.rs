@@ -112,6 +112,7 @@ impl ControlState {
         state.region_mut(by)?.voter = Some(voter);
         state.version = founding.first_version();
         state.last_change_of_hands = state.version;
+        state.grantors = Default::default();
         state.last_epoch = founding.first_epoch();
         state.next_namespace = self.next_namespace.saturating_add(NAMESPACES_APART * (u32::from(by.0) + 1));
         // Whether a version means leases depends on whether it is odd. With the new version, no region counts as leased

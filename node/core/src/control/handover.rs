@@ -192,7 +192,8 @@ impl ControlState {
         // A region that is not waited for has no write that the others lack: see `outrun`.
         let world: Vec<RegionId> =
             self.regions.values().filter(|region| region.is_waited_for()).map(|region| region.id).collect();
-        let lease_ms = self.failover.granted_ms();
+        // Grantors may have given the successor a longer lease while it caught up.
+        let lease_ms = if self.has_grantors() { self.region(home)?.lease_ms_max } else { self.failover.granted_ms() };
         let told: Vec<RegionId> =
             self.regions.values().filter(|other| self.tells_the_cut(home, other)).map(|other| other.id).collect();
         let region = self.region_mut(home)?;

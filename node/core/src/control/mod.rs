@@ -14,6 +14,7 @@ mod command;
 mod distance;
 mod forget;
 mod founding;
+mod grantors;
 mod handover;
 mod namespaces;
 mod region;
@@ -31,6 +32,7 @@ pub use command::{ControlCommand, ControlOutcome, ControlRefusal, Step};
 pub use distance::{GroupTiming, RoundTrips};
 pub use forget::WayBack;
 pub use founding::Founding;
+pub use grantors::Grantors;
 pub use namespaces::WorldNamespace;
 pub use region::{Cause, FeedPosition, Gap, Handover, Phase, Region, Report};
 pub use sample_world::sample_world;
@@ -40,7 +42,6 @@ pub use voters::{Candidates, NOMINEES_MAX, choose_nominees, plan_membership};
 use crate::{
     access::{self, Users},
     ids::{NamespaceId, RegionId, Slot},
-    lease::LEASE_MS_DEFAULT,
     policy::{Namespace, default_namespace},
     residency::Residency,
 };
@@ -95,7 +96,8 @@ pub const TOMBSTONES_MAX_DEFAULT: u64 = 50_000;
 
 impl Default for FailoverPolicy {
     fn default() -> Self {
-        Self { mode: FailoverMode::Operator, mode_version: 0, lease_ms: LEASE_MS_DEFAULT, tombstones_max: None }
+        // Every log is replayed from this state, so it does not follow the defaults of new clusters.
+        Self { mode: FailoverMode::Operator, mode_version: 0, lease_ms: 10_000, tombstones_max: None }
     }
 }
 
@@ -149,6 +151,8 @@ pub struct ControlState {
     pub users: Users,
     /// Where sessions may be held.
     pub residency: Residency,
+    /// The nodes that grant leases.
+    pub grantors: Grantors,
 }
 
 /// The region that orders writes, and its epoch.
@@ -190,6 +194,7 @@ impl Default for ControlState {
             routing: Routing::default(),
             users: Users::new(),
             residency: Residency::default(),
+            grantors: Grantors::default(),
         }
     }
 }
@@ -243,6 +248,9 @@ impl ControlState {
             ControlCommand::DropUser { name } => access::drop_user(&mut self.users, &name)?,
             ControlCommand::SetAreas { areas, key, leaves_area } => self.set_areas(areas, key, leaves_area)?,
             ControlCommand::Comply { region, version, stage } => self.comply(region, version, stage)?,
+            ControlCommand::SetGrantors { nodes } => self.set_grantors(nodes)?,
+            ControlCommand::SealGrantors { since } => self.seal_grantors(since)?,
+            ControlCommand::ExpireLeases { since, waited_ms } => self.expire_leases(since, waited_ms)?,
             ControlCommand::GoOnFrom { state } => self.go_on_from(*state)?,
         }
         Ok(ControlOutcome::Done)
@@ -270,6 +278,8 @@ impl ControlState {
             return Err(ControlRefusal::NotActing { home, epoch: region.epoch });
         }
         Ok(match self.failover.mode {
+            // The answer still confirms the caller's state.
+            FailoverMode::Automatic if self.has_grantors() => Grant::Lease { ms: 0 },
             FailoverMode::Automatic => Grant::Lease { ms: self.failover.lease_ms },
             FailoverMode::Operator => Grant::NoneNeeded,
         })
@@ -277,7 +287,13 @@ impl ControlState {
 
     /// Whether a handover is in progress in which `region` has not reported. It gets no lease until that ends.
     pub fn is_awaited(&self, region: RegionId) -> bool {
-        self.regions.values().any(|home| home.awaits(region))
+        // Once both sides of a failback have reported, it needs no other report, and its catch-up may outlast a lease.
+        let needs_no_more = |home: &Region| {
+            let Phase::CatchingUp { handover, .. } = &home.phase else { return false };
+            let mut sides = handover.holders.iter().chain([&home.id]);
+            handover.cause == Cause::Failback && sides.all(|side| handover.reports.contains_key(side))
+        };
+        self.regions.values().any(|home| home.awaits(region) && !needs_no_more(home))
     }
 
     /// Whether `region` acknowledges writes only under leases, in all of its shards.

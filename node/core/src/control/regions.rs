@@ -83,6 +83,13 @@ impl ControlState {
         }
         let changed = u64::from(mode != self.failover.mode);
         let mode_version = self.failover.mode_version + changed;
+        if changed > 0 && mode == FailoverMode::Operator {
+            // The way out if most former grantors are gone for good. No lease counts until its region adopts leases again.
+            self.grantors.unsealed.clear();
+        }
+        if self.has_grantors() && (changed > 0 || lease_ms != self.failover.lease_ms) {
+            self.change_lease_terms();
+        }
         self.failover = FailoverPolicy { mode, mode_version, lease_ms, ..self.failover };
         // Leases that were granted before keep their length.
         let granted_ms = self.failover.granted_ms();

@@ -107,7 +107,7 @@ fn ways(plan: &Plan, program: &str, at: &str) -> String {
     let (one, other) = (&first.name, &second.name);
     let (who, elsewhere) = match rest.is_empty() {
         true => ("With two regions, failover is manual".to_owned(), format!("failover {one} --force")),
-        false => (format!("{one} fails over in about 15 seconds; Ctrl-C stops watching"), "status --watch".to_owned()),
+        false => (format!("{one} fails over in about 5 seconds; Ctrl-C stops watching"), "status --watch".to_owned()),
     };
     format!(
         "\nAdd latency to a link, partition it and heal it\n\

@@ -4,6 +4,7 @@ use sojourn_consensus::raft::{LogPosition, RebuildMark};
 use sojourn_core::{
     NodeId, RegionId,
     control::{ControlCommand, ControlOutcome, ControlRefusal, ControlState, Grant},
+    lease::{GrantReport, LeaseRequest},
 };
 use sojourn_proto::{wire_enum, wire_struct};
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,6 +47,18 @@ pub enum Question {
         /// The node.
         node: NodeId,
     },
+    /// Asks a grantor for leases.
+    Lease {
+        /// The request.
+        request: LeaseRequest,
+    },
+    /// Asks a grantor what it has granted.
+    Poll {
+        /// A committed version, which the grantor has to respect from now on.
+        version: u64,
+    },
+    /// Asks the leader for the current version, confirmed by a quorum.
+    Version,
 }
 
 /// An answer.
@@ -109,6 +122,18 @@ pub enum Answer {
         /// `None` if the group cannot do without that replica now.
         mark: Option<RebuildMark>,
     },
+    /// To [`Question::Lease`]. A refusal is [`Answer::News`], with the grantor's state if that is later.
+    Leased,
+    /// To [`Question::Poll`].
+    Polled {
+        /// The grantor's leases.
+        report: GrantReport,
+    },
+    /// To [`Question::Version`].
+    Version {
+        /// The version.
+        version: u64,
+    },
 }
 
 /// What a replica of the group has.
@@ -147,6 +172,9 @@ wire_enum!(Question {
     6 => Held,
     7 => FoundAnew,
     8 => RebuildMark { node },
+    @13 80 => Lease { request },
+    @13 81 => Poll { version },
+    @13 82 => Version,
 });
 wire_enum!(Answer {
     0 => Census { speaks, knows },
@@ -161,6 +189,9 @@ wire_enum!(Answer {
     9 => FoundedAnew,
     10 => HasQuorum,
     11 => RebuildMark { mark },
+    @13 80 => Leased,
+    @13 81 => Polled { report },
+    @13 82 => Version { version },
 });
 wire_struct!(Logged { last, state });
 wire_struct!(Figures { leader, term, voters, learners, silent_ms, @9 silent_voters });
