@@ -71,17 +71,6 @@ impl Context<'_> {
 }
 
 pub const ALL: &[ExpectedFailure] = &[
-    // A probe that is late makes its link count as cut, and frames wait for the search for a relay.
-    ExpectedFailure {
-        name: "delay-jump-looks-like-a-partition",
-        fault: Fault::DelayJump,
-        matches: |run, symptom| {
-            let Unserved(request, _) = symptom else { return false };
-            run.has(Fault::DelayJump)
-                && run.began_within(5)
-                && run.is_late_by(request, request.round_trips(run.scenario).max(1))
-        },
-    },
     // Callers wait 2 s for it, until they have learned of the new leaders.
     ExpectedFailure {
         name: "frozen-node-is-waited-for",

@@ -38,6 +38,9 @@ const PROBE_PAUSE: Duration = Duration::from_millis(150);
 /// How long all ways together may take to answer a probe.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How long a doubtful link may hold up the detour before it gets no more copies.
+const MIRROR_TIMEOUT: Duration = Duration::from_millis(5);
+
 /// How many probes, answers and frames of others may wait for one link. More are dropped.
 const WAITING_MAX: usize = 1_024;
 
@@ -100,6 +103,19 @@ impl Network for Detours {
 }
 
 impl Peer {
+    /// Sends a relayed frame directly too, while [`Route::is_mirrored`].
+    async fn mirror(&self, lane: Lane, message: &Message) {
+        if !self.route.lock().is_mirrored {
+            return;
+        }
+        let room = timeout(MIRROR_TIMEOUT, self.links[lane as usize].frames.reserve()).await;
+        let mut route = self.route.lock();
+        match room {
+            Ok(Ok(room)) if route.is_mirrored => room.send(message.to_frame()),
+            Ok(_) | Err(_) => route.is_mirrored = false,
+        }
+    }
+
     fn change<T>(&self, change: impl FnOnce(&mut Route) -> T) -> T {
         let result = change(&mut self.route.lock());
         self.changed.notify_waiters();
@@ -161,7 +177,11 @@ impl Inner {
                     let Ok(room) = room else { break };
                     let unsent = peer.route.lock().next_unsent(lane, way);
                     if let Some((number, frame)) = unsent {
-                        room.send(way.wrap(peer.id, &Message::Frame { number, frame }));
+                        let message = Message::Frame { number, frame };
+                        room.send(way.wrap(peer.id, &message));
+                        if way != Way::Direct {
+                            peer.mirror(lane, &message).await;
+                        }
                     }
                 }
                 () = peer.until(|route| (route.way != way).then_some(())) => {}

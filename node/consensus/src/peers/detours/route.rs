@@ -69,6 +69,9 @@ pub struct Route {
     received: [u64; 2],
     /// Whether the peer's last frame has come directly.
     comes_directly: bool,
+    /// Whether frames also go directly, because that link may only have become slower. It ends with the first frame that the
+    /// link may lack, which later ones would overtake.
+    pub is_mirrored: bool,
 }
 
 /// The frames of one lane that are not known to have arrived.
@@ -107,6 +110,7 @@ impl Route {
             outgoing: Lane::ALL.map(|_| Outgoing { kept: VecDeque::new(), first: random / 2 + 1, sent: 0 }),
             received: [0; 2],
             comes_directly: true,
+            is_mirrored: false,
         }
     }
 
@@ -141,7 +145,7 @@ impl Route {
     pub fn take(&mut self, way: Way, now_ms: u64) {
         self.outgoing.iter_mut().for_each(|outgoing| outgoing.drop_old(now_ms));
         if way != self.way {
-            (self.way, self.taken_ms) = (way, now_ms);
+            (self.way, self.taken_ms, self.is_mirrored) = (way, now_ms, false);
             self.outgoing.iter_mut().for_each(|outgoing| outgoing.sent = 0);
         }
     }
@@ -172,7 +176,9 @@ impl Route {
     /// cost them its round trip.
     pub fn doubt(&mut self, another: Option<Way>, now_ms: u64) {
         if let Some(another) = another.filter(|_| self.is_trusted) {
+            let was_direct = self.way == Way::Direct;
             self.take(another, now_ms);
+            self.is_mirrored = was_direct;
         }
         self.is_trusted = false;
     }
@@ -180,6 +186,7 @@ impl Route {
     /// A direct connection has broken. Returns whether frames may be lost with it. Their senders are told then, and
     /// ask another node: most often the peer has ended.
     pub fn lose(&mut self, lane: Lane) -> bool {
+        self.is_mirrored = false;
         if self.way == Way::Direct {
             let outgoing = &mut self.outgoing[lane as usize];
             outgoing.drop_first(outgoing.kept.len());
@@ -203,6 +210,7 @@ impl Route {
             self.take(way, now_ms);
         }
         if way == self.way {
+            self.is_mirrored = false;
             (self.is_trusted, self.answered_ms) = (true, self.answered_ms.max(Some(sent_ms.min(now_ms))));
         }
     }

@@ -137,3 +137,15 @@ async fn earlier_builds_are_reached_directly_and_take_no_frames_of_others_for_th
         assert_eq!(*apac.echo.0.lock(), Vec::<Bytes>::new());
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_jump_in_delay_costs_no_detour() {
+    let (network, [na, eu, _apac]) = world(&[]).await;
+    network.set_weather(Weather { delay_us_min: 400_000, delay_us_max: 400_000, ..Weather::default() });
+    let calls = (0..40).map(async |number| {
+        sleep(Duration::from_millis(50) * number).await;
+        call(&na, &eu).await.expect("an answer")
+    });
+    let longest = futures::future::join_all(calls).await.into_iter().max();
+    assert!(longest < Some(Duration::from_millis(850)), "{longest:?}");
+}
