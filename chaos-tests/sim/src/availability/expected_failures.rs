@@ -71,7 +71,7 @@ impl Context<'_> {
 }
 
 pub const ALL: &[ExpectedFailure] = &[
-    // Callers wait 2 s for it, until they have learned of the new leaders.
+    // Nodes of its own region wait 2 s for it, also with requests that they forward for other regions.
     ExpectedFailure {
         name: "frozen-node-is-waited-for",
         fault: Fault::NodeFrozen,

@@ -17,6 +17,7 @@ use crate::{
         Handlers, Peers,
         directory::{Neighbour, RegionDirectory},
         region_client::RegionClient,
+        silent_nodes::SilentNodes,
     },
 };
 use futures::future::BoxFuture;
@@ -35,6 +36,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 pub struct WorldConnector {
     neighbours: BTreeMap<RegionId, Neighbour>,
     roster: Arc<RemoteRoster>,
+    silent_nodes: Arc<SilentNodes>,
     rpc: Rpc,
     receiver: Arc<dyn Receiver>,
     bounds: StreamBounds,
@@ -70,7 +72,16 @@ impl WorldConnector {
         let network = detours.clone().map_or(direct, |detours| Arc::new(detours));
         let rpc = Rpc::new(env.clone(), network, RpcOptions { page_bytes: bounds.part_bytes, ..RpcOptions::default() });
         let receiver = detours.map_or(rpc.receiver(), |detours| detours.receiver(rpc.receiver()));
-        Self { neighbours, roster, rpc, receiver, bounds, compare_every: COMPARE_EVERY, sweep_every: SWEEP_EVERY }
+        Self {
+            neighbours,
+            roster,
+            silent_nodes: Arc::default(),
+            rpc,
+            receiver,
+            bounds,
+            compare_every: COMPARE_EVERY,
+            sweep_every: SWEEP_EVERY,
+        }
     }
 
     /// Compares every replica with its source region once per `compare_every`.
@@ -94,7 +105,9 @@ impl WorldConnector {
 
     /// The directory of the other regions. It is empty until their nodes have answered.
     pub fn directory(&self, own: Region) -> Arc<RegionDirectory> {
-        Arc::new(RegionDirectory::new(own, self.neighbours.clone(), self.roster.clone()))
+        let mut directory = RegionDirectory::new(own, self.neighbours.clone(), self.roster.clone());
+        directory.silent_nodes = self.silent_nodes.clone();
+        Arc::new(directory)
     }
 
     /// The part that `node` plays in the control group.
@@ -196,12 +209,17 @@ impl WorldConnector {
 
     /// Receives the frames that nodes of other regions send.
     pub fn receiver(&self) -> Arc<dyn Receiver> {
-        Arc::new(Counted { roster: self.roster.clone(), receiver: self.receiver.clone() })
+        Arc::new(Counted {
+            roster: self.roster.clone(),
+            silent_nodes: self.silent_nodes.clone(),
+            receiver: self.receiver.clone(),
+        })
     }
 }
 
 /// Counts the bytes that other regions send, then hands their frames on.
 struct Counted {
+    silent_nodes: Arc<SilentNodes>,
     roster: Arc<RemoteRoster>,
     receiver: Arc<dyn Receiver>,
 }
@@ -212,6 +230,7 @@ const LENGTH_BYTES: u64 = 4;
 impl Receiver for Counted {
     fn receive(&self, inbound: Inbound) {
         if let Inbound::Frame { from, bytes, .. } = &inbound {
+            self.silent_nodes.note_heard(*from);
             let received_bytes = bytes.len() as u64 + LENGTH_BYTES;
             self.roster.count(*from, Traffic { sent_bytes: 0, received_bytes });
         }

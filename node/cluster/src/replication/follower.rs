@@ -235,7 +235,7 @@ impl Follower {
 
     /// The source's leader, or else a node that may know it.
     fn source_node(&mut self) -> Result<NodeId, Ended> {
-        let named = self.leader.take();
+        let named = self.leader.take().filter(|leader| !self.directory.silent_nodes.is_silent(*leader));
         let known = || {
             let location = self.directory.location(self.source.region)?;
             let theirs = location.slots.iter().find(|(_, shard)| *shard == self.source.shard);
@@ -368,6 +368,7 @@ impl Follower {
         let mut comparing = interval_at(begin_comparing, pause);
         comparing.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut asking, mut digests, mut suspects) = (FuturesUnordered::new(), None::<Digests>, BTreeSet::new());
+        let mut frozen = std::pin::pin!(self.directory.silent_nodes.until_silent(node));
         loop {
             if let Some(Digests { homes, slots, .. }) =
                 digests.take_if(|of| taking.is_empty() && of.index <= told.index)
@@ -413,6 +414,7 @@ impl Follower {
                     let ping_ms = self.host.env().clock.boot_ms();
                     tick(taken_bytes, logged_index, Some(ping_ms));
                 }
+                () = &mut frozen => return Err(Ended::Silent),
                 event = timeout_at(silent_at, arrivals.recv()) => {
                     let Event::Batch { offset, body, is_part } = event.map_err(|_| Ended::Silent)?.ok_or(Ended::Over)? else {
                         while let Some(taken) = taking.next().await {

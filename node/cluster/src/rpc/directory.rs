@@ -1,6 +1,9 @@
 //! The nodes of the other regions and the leaders of their shards.
 
-use super::messages::join::{JoinAnswer, JoinQuestion, RegionLocation};
+use super::{
+    messages::join::{JoinAnswer, JoinQuestion, RegionLocation},
+    silent_nodes::SilentNodes,
+};
 use crate::geo::home_choice::{Region, Regions};
 use bytes::Bytes;
 use futures::{
@@ -40,6 +43,7 @@ pub struct RegionDirectory {
     own: Region,
     neighbours: BTreeMap<RegionId, Neighbour>,
     roster: Arc<RemoteRoster>,
+    pub(crate) silent_nodes: Arc<SilentNodes>,
     known: Mutex<BTreeMap<RegionId, Arc<RegionLocation>>>,
     /// All regions in the form that the choice of a home region needs.
     regions: Mutex<Arc<[Region]>>,
@@ -56,8 +60,8 @@ pub struct RegionDirectory {
 impl RegionDirectory {
     pub(crate) fn new(own: Region, neighbours: BTreeMap<RegionId, Neighbour>, roster: Arc<RemoteRoster>) -> Self {
         let regions = Mutex::new(regions(&own, &neighbours, &BTreeMap::new(), None));
-        let (known, heard, unanswered, agreed, complaints) = Default::default();
-        Self { own, neighbours, roster, known, regions, heard, unanswered, agreed, complaints }
+        let (known, heard, unanswered, agreed, complaints, silent_nodes) = Default::default();
+        Self { own, neighbours, roster, silent_nodes, known, regions, heard, unanswered, agreed, complaints }
     }
 
     /// All other regions.
@@ -124,12 +128,14 @@ impl RegionDirectory {
         self.neighbours.keys().filter_map(|region| self.voter(*region)).collect()
     }
 
-    /// The numbers of a region's nodes. The leader of the shard that holds `slot` comes first.
+    /// The numbers of a region's nodes. The leader of the shard that holds `slot` comes first, and silent nodes last.
     pub(crate) fn nodes_for(&self, region: RegionId, slot: Slot) -> Vec<NodeId> {
         let Some(known) = self.location(region) else { return Vec::new() };
         let leader = known.shard(slot).and_then(|shard| known.leaders.get(&shard)).copied();
         let others = known.nodes.keys().copied().filter(|node| Some(*node) != leader);
-        leader.into_iter().chain(others).map(|node| RemoteRoster::number(region, node)).collect()
+        let mut nodes = Vec::from_iter(leader.into_iter().chain(others).map(|node| RemoteRoster::number(region, node)));
+        nodes.sort_by_cached_key(|node| self.silent_nodes.is_silent(*node));
+        nodes
     }
 
     /// Asks the known nodes of a region, then its configured addresses, one after the other. Returns whether one gave
@@ -137,7 +143,9 @@ impl RegionDirectory {
     pub(crate) async fn ask(&self, region: RegionId, enquiry: &dyn Enquiry, ours: &RegionState) -> bool {
         let Some(neighbour) = self.neighbours.get(&region) else { return false };
         let known = self.location(region);
-        let nodes = known.iter().flat_map(|known| known.nodes.values());
+        let mut nodes = Vec::from_iter(known.iter().flat_map(|known| &known.nodes));
+        nodes.sort_by_cached_key(|(node, _)| self.silent_nodes.is_silent(RemoteRoster::number(region, **node)));
+        let nodes = nodes.into_iter().map(|(_, address)| address);
         let mut addresses = Vec::from_iter(nodes.chain(&neighbour.entrances)).into_iter();
         let question = Bytes::from(encode(&JoinQuestion::Whereabouts));
         let mut pending = FuturesUnordered::new();

@@ -13,6 +13,7 @@ mod peers;
 pub(crate) mod region_client;
 pub mod remote;
 pub(crate) mod request_age;
+pub(crate) mod silent_nodes;
 #[cfg(test)]
 mod tests;
 

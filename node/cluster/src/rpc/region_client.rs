@@ -116,7 +116,12 @@ impl RegionClient {
                 if left.is_zero() || !age.may_be_sent() {
                     break 'rounds;
                 }
-                let answer = self.peers.send(version, call, node, body, left + time_to_write(body.len())).await;
+                let writing = time_to_write(body.len());
+                let answer = tokio::select! {
+                    biased;
+                    answer = self.peers.send(version, call, node, body, left + writing) => answer,
+                    () = self.directory.silent_nodes.until_silent(node), if writing.is_zero() => continue,
+                };
                 // A node of an earlier build refuses what it does not know, which is an answer, too.
                 if matches!(answer, Ok(_) | Err(RpcError::Decode(_) | RpcError::Call(CallError::Refused(_)))) {
                     has_answered = true;

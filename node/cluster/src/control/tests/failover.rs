@@ -97,3 +97,16 @@ async fn a_shorter_lease_takes_effect_once_the_longer_ones_have_ended() {
         assert!(expected.contains(&took), "{took:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_frozen_node_of_another_region_is_waited_for_briefly_and_once() {
+    let world = World::complete(36, 3).await;
+    let (client, eu) = (world.running[&1].node.host.region_client().expect("connected"), RegionId(1));
+    let frozen = client.directory.nodes_for(eu, Default::default())[0];
+    numbers(0).chain(numbers(2)).for_each(|other| world.wan.hush(frozen, abroad(other), true));
+    for limit_ms in [1_500, 200] {
+        let began = Instant::now();
+        client.call(remote::MINT_KEYS, eu, ()).await.expect("another node answers");
+        assert!(began.elapsed() < Duration::from_millis(limit_ms), "{:?}", began.elapsed());
+    }
+}

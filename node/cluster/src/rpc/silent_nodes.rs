@@ -1,0 +1,63 @@
+//! Notices that one node of another region has stopped, as a frozen machine does, long before a call to it times out.
+//!
+//! A node is compared with the others of its region, so neither a slow link nor a partition singles one out.
+
+use parking_lot::Mutex;
+use sojourn_consensus::peers::RemoteRoster;
+use sojourn_core::NodeId;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+use tokio::time::{Instant, sleep_until};
+
+/// How much longer than another node of its region a node may be silent: about one election there, and more than the
+/// longest supported round trip.
+const SILENCE_MAX: Duration = Duration::from_millis(900);
+
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+
+#[derive(Default)]
+pub(crate) struct SilentNodes(Mutex<Contacts>);
+
+#[derive(Default)]
+struct Contacts {
+    heard: BTreeMap<NodeId, Instant>,
+    /// The nodes that somebody has stopped waiting for, until they are heard again.
+    silent: BTreeSet<NodeId>,
+}
+
+impl SilentNodes {
+    /// Records that a frame has arrived.
+    pub fn note_heard(&self, node: NodeId) {
+        let mut contacts = self.0.lock();
+        contacts.heard.insert(node, Instant::now());
+        contacts.silent.remove(&node);
+    }
+
+    pub fn is_silent(&self, node: NodeId) -> bool {
+        self.0.lock().silent.contains(&node)
+    }
+
+    /// Completes when a node that should answer has sent nothing at all, while its region has.
+    pub async fn until_silent(&self, node: NodeId) {
+        let asked = Instant::now();
+        let mut next = Some(asked + SILENCE_MAX);
+        while let Some(at) = next {
+            sleep_until(at).await;
+            next = self.check(node, asked);
+        }
+    }
+
+    /// Marks the node as silent, or returns when to check again.
+    fn check(&self, node: NodeId, asked: Instant) -> Option<Instant> {
+        let mut contacts = self.0.lock();
+        let due = contacts.heard.get(&node).map_or(asked, |heard| asked.max(*heard)) + SILENCE_MAX;
+        let is_sibling = |other: &NodeId| RemoteRoster::region_of(*other) == RemoteRoster::region_of(node);
+        let is_silent = contacts.heard.iter().any(|(other, heard)| is_sibling(other) && *heard >= due);
+        if is_silent {
+            contacts.silent.insert(node);
+        }
+        (!is_silent).then(|| due.max(Instant::now() + LOOK_EVERY))
+    }
+}
