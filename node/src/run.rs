@@ -320,6 +320,7 @@ impl Running {
         let founding = ControlOptions {
             failover: config.other_regions.failover,
             lease_ms: config.other_regions.lease_ms,
+            automatic_failback: true,
             consistency: sojourn_core::policy::Consistency::Strong,
         };
         let control = gate.as_ref().zip(region_directory.as_ref());

@@ -19,8 +19,8 @@ use std::{
 };
 use tokio::time::sleep;
 
-/// How long it may take with leases of ten seconds.
-const SECONDS_WANTED_MAX: f64 = 15.0;
+/// How long it may take with the default lease.
+const SECONDS_WANTED_MAX: f64 = 5.0;
 
 /// Sessions of the region, enough for some in each of its shards.
 const SESSIONS: u64 = 32;

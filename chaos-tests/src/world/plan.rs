@@ -190,6 +190,12 @@ impl Plan {
     pub(super) fn start(&self, settings: Vec<(&'static str, String)>) -> anyhow::Result<Cluster> {
         let region = Spec { nodes: self.nodes, place: self.place.clone(), settings, ..Spec::default() };
         let world = Cluster::start(&region.in_three_regions(self.delay))?;
+        // The scenarios examine a region between its return and its failback.
+        sojourn_test_kit::client::admin::insist(
+            world.first().http,
+            "/v1/regions/policy",
+            &serde_json::json!({ "failback": "operator" }),
+        )?;
         self.wait_settled(world.regions())?;
         Ok(world)
     }

@@ -5,7 +5,7 @@
 //! Times are ms of the observer's boot clock. Limits grow with the lease, which says what outage an operator tolerates.
 
 use crate::{
-    control::{ControlState, Region},
+    control::{ControlState, Phase, Region},
     ids::{NodeId, RegionId},
     lease::{LeaseRequest, assumed_ms},
 };
@@ -104,6 +104,20 @@ impl Liveness {
         })
     }
 
+    /// The regions that have been healthy for long enough to be failed back, once they have caught up.
+    pub fn due_failbacks(&self, state: &ControlState, now_ms: u64) -> Vec<RegionId> {
+        let is_calm = |region: &Region| region.handover().is_none() && !self.is_suspect(state, region.id, now_ms);
+        if !state.members().filter(|region| !region.is_replaced()).all(is_calm) {
+            return Vec::new();
+        }
+        let ready =
+            state.members().filter(|region| matches!(region.phase, Phase::Returning(_)) && region.may_act_again());
+        let is_due = |region: &&Region| {
+            state.failback_hold_off_ms(region).is_some_and(|ms| self.healthy_for_ms(region.id, now_ms) >= Some(ms))
+        };
+        ready.filter(is_due).map(|region| region.id).collect()
+    }
+
     fn failure(&self, state: &ControlState, region: RegionId, now_ms: u64) -> Option<Failure> {
         // After an outage of all regions, this one gets as long to recover as it would get alone.
         let patience = if self.healthy.contains_key(&region) { 1 } else { RECOVERY_LEASES };
@@ -148,7 +162,7 @@ fn is_relied_on(state: &ControlState, region: &Region, failure: Failure) -> bool
     let has_reported = |home: &Region| home.handover().is_some_and(|it| it.reports.contains_key(&region.id));
     let is_needed =
         |home: &Region| home.holders().contains(&region.id) || failure == Failure::Silent && has_reported(home);
-    state.regions.values().any(is_needed)
+    !region.away || state.regions.values().any(is_needed)
 }
 
 #[cfg(test)]

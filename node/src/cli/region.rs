@@ -57,7 +57,7 @@ enum Act {
     /// its namespace has rehoming enabled, to the region that uses it most. Sessions that no other region may store
     /// remain. Reads and writes continue during the drain; `sojourn region status` shows how many sessions are left.
     Drain(drain::DrainArgs),
-    /// Change the failover mode, the lease duration and the tombstone limit
+    /// Change the failover and failback modes, the lease duration and the tombstone limit
     Policy(policy::PolicyArgs),
     /// Show the conflict log: writes that conflicted with writes in another region
     ///

@@ -92,7 +92,9 @@ impl View<'_> {
             );
             Some(kinds::REGION_SETTLES.warning(name, problem, self.look()))
         };
-        match region.phase.as_str() {
+        // Without leases, nothing fences a region that returns and fails again.
+        let is_down_again = region.phase == "returning" && region.silent_ms.is_some_and(|silent| silent > silence_ms);
+        match if is_down_again { "open" } else { region.phase.as_str() } {
             "serving" => self.silence(region, silence_ms).or_else(|| {
                 let has_none = world.version > 0 && is_automatic(world) && !region.leased;
                 let problem = format!("{name} does not hold a lease yet, so it would not fail over automatically.");
@@ -127,7 +129,10 @@ impl View<'_> {
             }
             "returning" if region.diverged || region.way_back == "copying" => settles(),
             "returning" => {
-                let problem = format!("{name} is back and ready for failback; its sessions are still failed over.");
+                let mut problem = format!("{name} is back and ready for failback; its sessions are still failed over.");
+                if let Some(ms) = region.failback_after_ms {
+                    problem += &format!(" It fails back automatically once it has been healthy for {}.", about(ms));
+                }
                 let failback = remedy::sojourn(&format!("region failback {}", remedy::word(name)), self.asked);
                 Some(kinds::REGION_BACK.warning(name, problem, failback))
             }
@@ -233,6 +238,17 @@ mod tests {
         assert!(phase("returning", true)[0].remedy.starts_with("sojourn region status --watch"));
         assert_eq!(phase("returning", false)[0].remedy, "sojourn region failback apac --node 10.0.0.1:7402");
         assert!(phase("forgotten", false).is_empty());
+    }
+
+    #[test]
+    fn no_failback_is_advised_to_a_region_that_has_failed_again() {
+        let found = found(|world| {
+            (world.regions[2].phase, world.regions[2].silent_ms) = ("returning".to_owned(), Some(42_000))
+        });
+        assert!(
+            found[0].problem.starts_with("apac is down or unreachable") && !found[0].remedy.contains("failback"),
+            "{found:?}"
+        );
     }
 
     #[test]

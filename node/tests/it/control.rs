@@ -164,9 +164,10 @@ fn a_region_that_is_given_up_is_fenced_and_the_others_are_asked(world: &Cluster)
     assert_eq!(region(&status_at(world, 222), "eu")["phase"], "serving");
 }
 
-/// A cluster in which na is ready for its failback, but is partitioned and so cannot catch up.
-fn with_lagging_region() -> Cluster {
-    let world = crate::spec("na,eu,apac", 1).dev();
+/// A cluster in which na is ready for its failback, but cannot catch up because of this `dev wan` fault on its links.
+fn with_lagging_region(fault: &str, flags: &[&str]) -> Cluster {
+    // So that na is not fenced again.
+    let world = crate::spec("na,eu,apac", 1).set("world.lease", "10m").dev();
     until("na is reconciled after a failover", || {
         let status = status_at(&world, 102);
         let na = region(&status, "na");
@@ -175,33 +176,36 @@ fn with_lagging_region() -> Cluster {
         }
         na["phase"] == "returning" && na["diverged"] == false
     });
-    ["na-eu", "na-apac"].into_iter().for_each(|pair| drop(world.dev(&["wan", "cut", pair]).done()));
+    ["na-eu", "na-apac"].into_iter().for_each(|pair| drop(world.dev(&[&["wan", fault, pair], flags].concat()).done()));
     world
 }
 
 #[test]
 fn a_failback_waits_until_the_region_has_caught_up() {
-    let world = with_lagging_region();
+    let world = with_lagging_region("cut", &[]);
     let phase = || region(&status_at(&world, 102), "na")["phase"].clone();
     let (mut waiting, _errors) = until_seen("the command says that it waits", || {
         let mut command = crate::sojourn();
         command.args(["region", "failback", "na", "--wait", "--node", &world.at(102)]);
         let mut waiting = Attended::start(command.stdout(Stdio::null()).stderr(Stdio::piped()));
         let mut errors = BufReader::new(waiting.0.stderr.take().expect("piped")).lines().map_while(Result::ok);
-        let waits = errors.any(|line| line.starts_with("Waiting") && line.contains("has not caught up"));
+        let waits = errors.any(|line| line.starts_with("Waiting") && line.contains("the region is unreachable"));
         assert_eq!(phase(), "returning", "its acting primary goes on");
         waits.then_some((waiting, errors)).ok_or_else(|| "it has ended".to_owned())
     });
 
+    world.run_at(102, &["region", "failback", "na"]).reports(1, &["the region is unreachable"]);
     world.dev(&["wan", "heal"]).done();
     let ended = until_found("the command ends", || waiting.0.try_wait().expect("a child"), Option::is_some);
     assert!(ended.is_some_and(|status| status.success()), "{ended:?}");
     until("na serves again", || phase() == "serving");
+    // As for a script that an automatic failback has overtaken.
+    world.done_at(102, &["region", "failback", "na"]);
 }
 
 #[test]
 fn a_caller_that_does_not_wait_is_not_refused_because_of_lag() {
-    let world = with_lagging_region();
+    let world = with_lagging_region("set", &["--delay", "1600ms"]);
     let epoch = || region(&status_at(&world, 102), "na")["epoch"].clone();
     let before = epoch();
     // The control group may be electing a leader.

@@ -6,8 +6,8 @@ use sojourn_core::{
     RegionId, Slot,
     control::{
         Acting, AreaRefusal, Cause, Compliance, ControlCommand, ControlOutcome, ControlRefusal, ControlState,
-        FailoverMode, FailoverPolicy, FeedPosition, Gap, Grant, Grantors, Handover, Phase, Region, Routing, Stage,
-        Step, Successors, WayBack, WorldNamespace,
+        FailoverMode, FailoverPolicy, Failures, FeedPosition, Gap, Grant, Grantors, Handover, Phase, Region, Routing,
+        Stage, Step, Successors, WayBack, WorldNamespace,
     },
     lease::{GrantReport, LeaseRequest},
     reconciliation::Tally,
@@ -73,10 +73,12 @@ wire_struct!(Region {
     @7 clients,
     @11 compliance,
     @12 nominees,
+    @13 failures,
 });
+wire_struct!(Failures { is_automatic, count, last });
 wire_enum!(WayBack { 0 => Merge, 1 => Copy { tombstones, since }, 2 => Copying, 3 => Never { since } });
 wire_enum!(FailoverMode { 0 => Automatic, 1 => Operator });
-wire_struct!(FailoverPolicy { mode, mode_version, lease_ms, @4 tombstones_max });
+wire_struct!(FailoverPolicy { mode, mode_version, lease_ms, @4 tombstones_max, @13 automatic_failback });
 wire_struct!(Routing { version, countries, fallback });
 wire_struct!(Residency { version, tightened, areas, staying, pseudonymous, key }, may_be_left_out: |residency| *residency == Residency::default());
 wire_struct!(Compliance { sorted, erased });
@@ -139,6 +141,7 @@ wire_enum!(ControlCommand {
     @13 80 => SetGrantors { nodes },
     @13 81 => SealGrantors { since },
     @13 82 => ExpireLeases { since, waited_ms },
+    @13 83 => SetFailback { is_automatic },
 });
 
 wire_enum!(Step {

@@ -82,7 +82,12 @@ impl Cluster {
                 neighbours: (0..REGIONS.len()).filter(|other| *other != region).map(neighbour).collect(),
                 bounds: StreamBounds::default(),
                 mint_key: MintKey::new([7; 32]),
-                founding: ControlOptions { failover: FailoverMode::Automatic, lease_ms, consistency },
+                founding: ControlOptions {
+                    failover: FailoverMode::Automatic,
+                    lease_ms,
+                    automatic_failback: true,
+                    consistency,
+                },
                 old_stores: None,
                 has_default_intervals: true,
             };

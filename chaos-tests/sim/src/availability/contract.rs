@@ -23,10 +23,16 @@ const ELECTION: Duration = seconds(2);
 const KEY_LEASES: Duration = Duration::from_millis(3_200);
 
 /// How long a region that returns may take to start and to catch up.
-pub const CATCH_UP: Duration = seconds(15);
+const CATCH_UP: Duration = seconds(15);
 
 /// How soon after that it is local again.
-pub const FAILBACK: Duration = seconds(120);
+const FAILBACK: Duration = seconds(120);
+
+/// How long it has to be healthy first. The failback falls into the [`CATCH_UP`] after that.
+const HOLD_OFF: Duration = seconds(30);
+
+/// The documented wait during a failback.
+const FAILBACK_WAIT: Duration = seconds(4);
 
 /// How long a silent region may hold up a shared connection, beyond the usual round trips of those in line.
 const BLOCKED_MAX: Duration = seconds(1);
@@ -107,6 +113,9 @@ fn of_lost_region(
     match exposure {
         _ if request.sent > caught_up + FAILBACK => Allowance::default(),
         Exposure::Inside if request.sent < caught_up => ANYTHING,
+        _ if request.ended > outage.end + HOLD_OFF && request.sent < caught_up + HOLD_OFF => {
+            Allowance { round_trips: 2, wait: FAILBACK_WAIT, error: false }
+        }
         // Its requests go to the acting primary, whose key leases it has to get or give up.
         Exposure::Inside => Allowance { round_trips: 2, ..Allowance::default() },
         _ if is_failing_over && scenario.fault.is_partial() => ANYTHING,

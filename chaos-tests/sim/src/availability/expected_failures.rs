@@ -3,7 +3,7 @@
 //! Each is as narrow as its cause allows, so that it hides no other fault. The first that matches counts.
 
 use super::{
-    contract::{CATCH_UP, FAILBACK, judge_with_extra},
+    contract::judge_with_extra,
     finding::Symptom::{self, *},
     request::{Exposure::*, Home, Operation, Request},
     scenario::{Fault, Scenario, seconds},
@@ -161,23 +161,6 @@ pub const ALL: &[ExpectedFailure] = &[
         name: "shared-connection-stalls",
         fault: Fault::RegionFrozen,
         matches: |run, symptom| matches!(symptom, BlockedConnection) && (run.is_failing_over() || run.began_within(8)),
-    },
-    ExpectedFailure {
-        name: "returning-region-dies-unnoticed",
-        fault: Fault::SecondDeath,
-        matches: |run, symptom| {
-            let is_move = matches!(symptom, Unserved(request, Coordinating) if request.operation == Operation::Move);
-            run.has(Fault::SecondDeath) && (is_move || matches!(symptom, WrongStatus("returning")))
-        },
-    },
-    ExpectedFailure {
-        name: "returned-region-stays-slow",
-        fault: Fault::RegionReturns,
-        matches: |run, symptom| {
-            let is_due =
-                run.scenario.outage_before(run.now).is_some_and(|outage| run.now > outage.end + CATCH_UP + FAILBACK);
-            is_due && matches!(symptom, Unserved(request, Inside | Dependent) if request.error.is_none())
-        },
     },
     // Scripts run optimistically. One at home is repeated too when a remote one wins.
     ExpectedFailure {

@@ -39,7 +39,15 @@ pub enum Symptom<'a> {
 
 impl fmt::Display for Symptom<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self::Unserved(request, exposure) = self else { return write!(f, "{self:?}") };
-        write!(f, "{} {:?} ({exposure:?})", if request.error.is_some() { "failed" } else { "slow" }, request.operation)
+        match self {
+            Self::Unserved(request, exposure) => write!(
+                f,
+                "{} {:?} ({exposure:?})",
+                if request.error.is_some() { "failed" } else { "slow" },
+                request.operation
+            ),
+            Self::WrongStatus(state) => write!(f, "WrongStatus({state:?})"),
+            other => write!(f, "{other:?}"),
+        }
     }
 }

@@ -221,13 +221,21 @@ impl Regions {
 /// What a world is founded with.
 fn founding(plan: &Plan, rng: &mut StdRng) -> ControlOptions {
     let consistency = plan.consistency();
+    // Scenarios choose the moment of a failback themselves.
+    let automatic_failback = plan.scene().is_none();
     match plan.losses() {
-        Losses::Automatic => {
-            ControlOptions { failover: FailoverMode::Automatic, lease_ms: losses::lease_ms(plan, rng), consistency }
-        }
-        Losses::Person | Losses::Unmet => {
-            ControlOptions { failover: FailoverMode::Operator, lease_ms: LEASE_MS_DEFAULT, consistency }
-        }
+        Losses::Automatic => ControlOptions {
+            failover: FailoverMode::Automatic,
+            lease_ms: losses::lease_ms(plan, rng),
+            automatic_failback,
+            consistency,
+        },
+        Losses::Person | Losses::Unmet => ControlOptions {
+            failover: FailoverMode::Operator,
+            lease_ms: LEASE_MS_DEFAULT,
+            automatic_failback,
+            consistency,
+        },
     }
 }
 

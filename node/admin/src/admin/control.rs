@@ -111,7 +111,15 @@ pub async fn fail_back(
         Err(NotAgreed::Lagging) if !if_caught_up => control.fail_back(id, true).await,
         agreed => agreed,
     };
-    agreed.map_err(|refused| cannot_take_over(&node, &region).unwrap_or_else(|| refused.into()))?;
+    if let Err(error) = agreed {
+        // An automatic failback may have come first.
+        control.wait_applied(state.version + 1).await;
+        let (_, now) = world(&node)?;
+        if matches!(error, NotAgreed::Refused(_)) && now.is_failed_back(named(&now, &region)?) {
+            return Ok(DONE);
+        }
+        return Err(cannot_take_over(&node, &region).unwrap_or_else(|| error.into()));
+    }
     control.wait_applied(state.version + 1).await;
     Ok(DONE)
 }
@@ -161,26 +169,43 @@ pub async fn forget(node: Node, Body(RegionName { region }): Body<RegionName>) -
 }
 
 pub async fn set_policy(node: Node, Body(body): Body<LossPolicy>) -> Answer<Done> {
-    let LossPolicy { failover, lease_ms, tombstones_max } = body;
-    tracing::info!(target: "audit", failover, lease_ms, tombstones_max, "changing failover policy");
+    let LossPolicy { failover, failback, lease_ms, tombstones_max } = body;
+    tracing::info!(target: "audit", failover, failback, lease_ms, tombstones_max, "changing failover policy");
     let (control, state) = world(&node)?;
-    let mode = match failover.as_deref() {
-        None => state.failover.mode,
-        Some("automatic") => FailoverMode::Automatic,
-        Some("operator") => FailoverMode::Operator,
-        Some(other) => {
-            let error = format!("invalid failover mode {other:?}");
-            return Err(HttpError::new(StatusCode::BAD_REQUEST, &error, "use automatic or operator"));
-        }
-    };
+    let (mode, failback) = (parse_mode("failover", failover)?, parse_mode("failback", failback)?);
+    if let Some(failback) = failback {
+        require_format_13(&node)?;
+        let is_automatic = failback == FailoverMode::Automatic;
+        let _done = propose(control, &state, ControlCommand::SetFailback { is_automatic }).await?;
+    }
     if let Some(count_max) = tombstones_max {
-        let done = propose(control, &state, ControlCommand::KeepTombstones { count_max }).await?;
-        if failover.is_none() && lease_ms.is_none() {
-            return Ok(done);
+        let _done = propose(control, &state, ControlCommand::KeepTombstones { count_max }).await?;
+    }
+    if mode.is_none() && lease_ms.is_none() {
+        return Ok(DONE);
+    }
+    let (mode, lease_ms) = (mode.unwrap_or(state.failover.mode), lease_ms.unwrap_or(state.failover.lease_ms));
+    propose(control, &state, ControlCommand::SetFailover { mode, lease_ms }).await
+}
+
+fn parse_mode(setting: &str, text: Option<String>) -> Result<Option<FailoverMode>, HttpError> {
+    match text.as_deref() {
+        None => Ok(None),
+        Some("automatic") => Ok(Some(FailoverMode::Automatic)),
+        Some("operator") => Ok(Some(FailoverMode::Operator)),
+        Some(other) => {
+            let error = format!("invalid {setting} mode {other:?}");
+            Err(HttpError::new(StatusCode::BAD_REQUEST, &error, "use automatic or operator"))
         }
     }
-    let lease_ms = lease_ms.unwrap_or(state.failover.lease_ms);
-    propose(control, &state, ControlCommand::SetFailover { mode, lease_ms }).await
+}
+
+pub(super) fn require_format_13(node: &Node) -> Result<(), HttpError> {
+    if node.admin.host.written().now() >= 13 {
+        return Ok(());
+    }
+    let fix = "upgrade all nodes to this version, then run `sojourn cluster upgrade finalize`";
+    Err(HttpError::new(StatusCode::CONFLICT, "this operation requires data format 13", fix))
 }
 
 /// Explains which region would become the home region for a client's address.
@@ -233,6 +258,7 @@ impl From<NotAgreed> for HttpError {
             NotAgreed::Lagging => {
                 (StatusCode::CONFLICT, "wait, or accept the interruption with `sojourn region failback NAME --force`")
             }
+            NotAgreed::Unreachable => (StatusCode::CONFLICT, "start its nodes or repair the network, then try again"),
             NotAgreed::HasQuorum => (StatusCode::SERVICE_UNAVAILABLE, "try again in a moment"),
             NotAgreed::NotFounded => {
                 (StatusCode::SERVICE_UNAVAILABLE, "run `sojourn region status` to see which regions are missing")

@@ -24,6 +24,9 @@ pub struct Regions {
     /// Who starts a failover: the control group or an operator.
     #[cfg_attr(test, schemars(with = "crate::openapi::RegionsFailover"))]
     pub failover: String,
+    /// Whether an automatic failover is undone automatically.
+    #[serde(default)]
+    pub automatic_failback: bool,
     /// Lease duration.
     pub lease_ms: u64,
     /// How many tombstones a region keeps for an unreachable region.
@@ -104,6 +107,7 @@ impl Regions {
             here: here.to_owned(),
             version: state.version,
             failover: mode_name(state.failover.mode).to_owned(),
+            automatic_failback: state.failover.automatic_failback,
             lease_ms: state.failover.lease_ms,
             tombstones_max: state.failover.tombstones_max.unwrap_or(TOMBSTONES_MAX_DEFAULT),
             control: figures.map(|figures| ControlGroup::new(state, figures)),

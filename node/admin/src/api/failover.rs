@@ -16,6 +16,10 @@ pub struct LossPolicy {
     /// Who starts a failover.
     #[cfg_attr(test, schemars(with = "Option<crate::openapi::RegionsFailover>"))]
     pub failover: Option<String>,
+    /// Who starts the failback after an automatic failover.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "Option<crate::openapi::RegionsFailover>"))]
+    pub failback: Option<String>,
     /// Lease duration, 1000 to 600000. It is rejected if too short for the round-trip time between regions.
     pub lease_ms: Option<u64>,
     /// How many tombstones a region keeps for an unreachable region.

@@ -22,7 +22,7 @@ pub struct RegionStatus {
     /// primary. `open`: failed over. `returning`: failed over, and reconciling its old writes. `forgotten`: permanently removed.
     #[cfg_attr(test, schemars(with = "crate::openapi::RegionPhase"))]
     pub phase: String,
-    /// Present if a region in phase `serving` is not serving, or the control group cannot tell.
+    /// Present if a region in phase `serving` is not serving, or the control group cannot tell, or one in phase `returning` is unreachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(with = "crate::openapi::RegionCondition"))]
     pub condition: Option<String>,
@@ -42,6 +42,8 @@ pub struct RegionStatus {
     pub leased: bool,
     /// Whether it was fenced and has not returned.
     pub away: bool,
+    /// How long it has to be healthy before it is failed back automatically. Null if it will not be.
+    pub failback_after_ms: Option<u64>,
     /// Whether its last writes still have to be reconciled with those of the acting primary.
     pub diverged: bool,
     /// Whether it was away so long that others may have dropped tombstones. It then needs a full resync.
@@ -142,10 +144,10 @@ const UNREACHABLE_AFTER_MS: u64 = 5_000;
 
 /// What the agreed phase of another region does not say.
 fn condition(region: &Region, here: RegionId, figures: Option<&Figures>) -> Option<&'static str> {
-    if region.id == here || phase_name(region) != "serving" {
+    if region.id == here || !matches!(region.phase, Phase::Serving | Phase::Returning(_)) {
         return None;
     }
-    let Some(figures) = figures else { return Some("unknown") };
+    let Some(figures) = figures else { return (region.phase == Phase::Serving).then_some("unknown") };
     (*figures.silent_ms.get(&region.id)? > UNREACHABLE_AFTER_MS).then_some("unreachable")
 }
 
@@ -193,6 +195,7 @@ impl RegionStatus {
             answered: handover.iter().flat_map(|handover| handover.reports.keys().map(|at| name(*at))).collect(),
             leased: state.is_leased(region.id),
             away: region.away,
+            failback_after_ms: state.failback_hold_off_ms(region),
             diverged: region.diverged && !region.is_forgotten(),
             outlasted: false,
             way_back: way_name(region.way_back).to_owned(),

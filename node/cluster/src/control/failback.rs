@@ -4,9 +4,10 @@
 //! the acting primary only after it has reconciled its writes, so at first that is everything written during the outage.
 
 use super::{FIGURES_TIMEOUT, member::ControlMember, not_agreed::NotAgreed, surveys::ask_for_survey, undone::Undone};
+use crate::controller::{Controller, Next, Schedule, StepResult};
 use sojourn_core::{
     RegionId, ShardId,
-    control::{ControlState, Phase},
+    control::{ControlCommand, ControlState, Phase},
     duties::ShardReport,
 };
 use std::{
@@ -25,7 +26,52 @@ const CATCH_UP_WAIT: Duration = Duration::from_secs(5);
 /// The pause before the returning region is asked again.
 const ASK_EVERY: Duration = Duration::from_millis(100);
 
+/// A region that has been silent for so long at the end of that wait is down, and does not merely lag. In ms.
+const SILENT_MS_MAX: u64 = 4_000;
+
+/// Undoes automatic failovers, while this node leads the control group.
+pub(super) struct AutomaticFailback(pub Arc<ControlMember>);
+
+impl Controller for AutomaticFailback {
+    const NAME: &'static str = "automatic_failback";
+
+    fn schedule(&self) -> Schedule {
+        Schedule::every(Duration::from_secs(1))
+    }
+
+    async fn step(&mut self) -> StepResult {
+        let (member, mut result) = (&self.0, Ok(()));
+        let Some(group) = member.group().filter(|group| group.leading_term().is_some()) else {
+            return Ok(Next::Scheduled);
+        };
+        let due = || member.due_failbacks(&group.machine().now());
+        for region in due() {
+            result = member.until_caught_up(region).await;
+            if result.is_ok() && due().contains(&region) {
+                member.propose_change(&group, ControlCommand::Failback { region, at: member.host.now_ms() }).await;
+            }
+        }
+        result?;
+        Ok(Next::Scheduled)
+    }
+}
+
 impl ControlMember {
+    fn due_failbacks(&self, state: &ControlState) -> Vec<RegionId> {
+        let mut due = self.liveness.lock().due_failbacks(state, self.now_ms());
+        let hold_off_ms = |region: &RegionId| state.failback_hold_off_ms(state.regions.get(region)?);
+        due.retain(|region| hold_off_ms(region).is_some_and(|ms| self.can_vouch_for(state, *region, ms)));
+        due
+    }
+
+    /// Whether this node would have noticed an outage of `region` in the last `span_ms`. It always hears its own region, whose
+    /// partitions look like outages of the others.
+    pub(super) fn can_vouch_for(&self, state: &ControlState, region: RegionId, span_ms: u64) -> bool {
+        let (liveness, now_ms) = (self.liveness.lock(), self.now_ms());
+        let steady = state.members().filter(|member| liveness.healthy_for_ms(member.id, now_ms) >= Some(span_ms));
+        region != self.here || 2 * steady.count() > state.members().count()
+    }
+
     /// Waits until a region that is ready for a failback has the recent writes of its acting primaries.
     pub(super) async fn until_caught_up(self: &Arc<Self>, region: RegionId) -> Result<(), NotAgreed> {
         let primaries = self.known.latest().map(|state| acting_primaries(&state, region)).unwrap_or_default();
@@ -42,7 +88,12 @@ impl ControlMember {
                 sleep(ASK_EVERY).await;
             }
         };
-        timeout(CATCH_UP_WAIT, caught_up).await.map_err(|_| NotAgreed::Lagging)
+        if timeout(CATCH_UP_WAIT, caught_up).await.is_ok() {
+            return Ok(());
+        }
+        let figures = self.ask_figures(FIGURES_TIMEOUT).await.ok_or(NotAgreed::NoLeader)?;
+        let is_heard = figures.silent_ms.get(&region).is_some_and(|ms| *ms <= SILENT_MS_MAX);
+        Err(if is_heard { NotAgreed::Lagging } else { NotAgreed::Unreachable })
     }
 
     async fn shard_reports(&self, region: RegionId) -> Result<BTreeMap<ShardId, ShardReport>, Undone> {

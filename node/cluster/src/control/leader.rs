@@ -1,7 +1,10 @@
 //! What the leader of the control group does: it founds the world, keeps the group's members as the regions nominate them,
 //! and plans the changes that follow without an operator.
 
-use super::member::{ControlMember, Group};
+use super::{
+    leases::GRANTORS_SINCE,
+    member::{ControlMember, Group},
+};
 use crate::{
     backend::Backend,
     controller::{Controller, Next, Schedule, StepResult},
@@ -162,7 +165,10 @@ impl ControlMember {
         // A region that is in the middle of an upgrade has nodes that know no other setting.
         let is_known = self.host.written().now() >= CONSISTENCY_SINCE;
         let consistency = if is_known { self.options.consistency } else { Default::default() };
-        for command in [ControlCommand::SetFailover { mode, lease_ms }, ControlCommand::Found { world, consistency }] {
+        let is_automatic = self.options.automatic_failback && self.format() >= GRANTORS_SINCE;
+        let failback = is_automatic.then_some(ControlCommand::SetFailback { is_automatic });
+        let rest = [ControlCommand::SetFailover { mode, lease_ms }, ControlCommand::Found { world, consistency }];
+        for command in failback.into_iter().chain(rest) {
             // If the first one failed, the world would be founded with another failover policy than was configured.
             if !self.propose_change(group, command).await {
                 return;

@@ -49,6 +49,8 @@ pub struct ControlOptions {
     pub failover: FailoverMode,
     /// How long leases last, in ms.
     pub lease_ms: u64,
+    /// Whether an automatic failover is undone automatically.
+    pub automatic_failback: bool,
     /// The consistency of the default namespace.
     pub consistency: sojourn_core::policy::Consistency,
 }

@@ -50,6 +50,7 @@ use crate::{
 use cached_state::MetadataCache;
 use client::MetadataWatch;
 use distances::LatencyProbe;
+use failback::AutomaticFailback;
 use fencing::LeaderEviction;
 use grantors::{GrantorChange, GrantorSync};
 use leader::ControlLeader;
@@ -129,6 +130,7 @@ impl Control {
         controllers.spawn(GrantorSync(member.clone()));
         controllers.spawn(GrantorChange(member.clone()));
         controllers.spawn(LeaderEviction(member.clone()));
+        controllers.spawn(AutomaticFailback(member.clone()));
         controllers.spawn(LatencyProbe { member: member.clone() });
     }
 
@@ -184,7 +186,7 @@ impl Control {
     /// to catch up with its acting primaries.
     ///
     /// # Errors
-    /// [`NotAgreed::Lagging`], or as [`Control::propose`].
+    /// [`NotAgreed::Lagging`], [`NotAgreed::Unreachable`], or as [`Control::propose`].
     pub async fn fail_back(&self, region: RegionId, force: bool) -> Result<ControlOutcome, NotAgreed> {
         if !force {
             self.member.until_caught_up(region).await?;

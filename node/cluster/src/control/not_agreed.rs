@@ -29,4 +29,7 @@ pub enum NotAgreed {
     /// A failback was not proposed, because it would take long.
     #[error("the region has not caught up with its acting primary yet, and requests would fail until it has")]
     Lagging,
+    /// A failback was not proposed, because the region would not take over.
+    #[error("the region is unreachable, so a failback would leave its sessions without a primary")]
+    Unreachable,
 }

@@ -8,7 +8,7 @@ use crate::rpc::messages::control::{Answer, Question};
 use sojourn_consensus::raft::{Applied, encode_change};
 use sojourn_core::{
     RegionId,
-    control::{ControlCommand, ControlOutcome, ControlRefusal, ControlState, FailoverMode},
+    control::{ControlCommand, ControlOutcome, ControlRefusal, ControlState, FailoverMode, Step},
     lease::shortest_ms,
 };
 use std::{sync::Arc, time::Duration};
@@ -61,7 +61,7 @@ impl ControlMember {
 
     async fn change(&self, command: ControlCommand) -> Answer {
         let Some(group) = self.group() else { return self.not_leader() };
-        if let Some(refusal) = self.refusal_by_distance(&command) {
+        if let Some(refusal) = self.refusal_by_distance(&command).or_else(|| self.refusal_by_health(&group, &command)) {
             return Answer::Changed { outcome: ControlOutcome::Refused(refusal) };
         }
         let patience = self.patience(QUORUM_TIMEOUT, 2);
@@ -77,6 +77,16 @@ impl ControlMember {
             // The change may still be committed. The state shows whether it was.
             Ok(_) | Err(_) => self.not_leader(),
         }
+    }
+
+    /// A region that has failed may return only once it is healthy. Otherwise it would be fenced again and again, and moves and
+    /// revocations would wait for it in between.
+    fn refusal_by_health(&self, group: &Group, command: &ControlCommand) -> Option<ControlRefusal> {
+        let ControlCommand::Handover { home, step: Step::Return, .. } = *command else { return None };
+        let state = group.machine().now();
+        let is_judged = group.leading_term().is_some() && state.has_grantors() && state.is_automatic(home);
+        let is_suspect = self.liveness.lock().is_suspect(&state, home, self.now_ms());
+        (is_judged && (is_suspect || !self.can_vouch_for(&state, home, 0))).then_some(ControlRefusal::NotAble(home))
     }
 
     /// Why a change cannot work between regions that are so far apart.

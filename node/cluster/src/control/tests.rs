@@ -4,6 +4,7 @@
 
 mod complete;
 mod distances;
+mod failback;
 mod failover;
 mod founding_anew;
 
@@ -106,7 +107,12 @@ impl World {
         }
         let rpc = rpc(&self.wan, abroad(number));
         let directory = self.directory(number);
-        let founding = ControlOptions { failover: self.failover, lease_ms: LEASE_MS, consistency: Default::default() };
+        let founding = ControlOptions {
+            failover: self.failover,
+            lease_ms: LEASE_MS,
+            automatic_failback: false,
+            consistency: Default::default(),
+        };
         let (host, controllers) = (node.host.clone(), node.controllers.group());
         let peers = Peers { rpc: rpc.clone(), written: host.written().clone() };
         let control = Control::new(

@@ -187,6 +187,11 @@ pub enum ControlCommand {
         /// See [`super::FailoverPolicy::tombstones_max`].
         count_max: u64,
     },
+    /// Turns automatic failback on or off.
+    SetFailback {
+        /// See [`super::FailoverPolicy::automatic_failback`].
+        is_automatic: bool,
+    },
     /// Names the area of every region, or of none.
     SetAreas {
         /// The area of each region.

@@ -42,18 +42,25 @@ impl ControlState {
     }
 
     pub(super) fn fence(&mut self, lost: RegionId, cause: Cause, at: Stamp) -> Result<(), ControlRefusal> {
-        self.region(lost)?;
+        let region = self.region(lost)?;
+        // Only entries of format 13 set either, so earlier logs replay as they did.
+        let tracks_failures = (self.has_grantors() || self.failover.automatic_failback) && !region.is_forgotten();
+        // A region can fail during its failback, and an operator can turn an automatic failover into a lasting one.
+        let is_news = tracks_failures && if cause == Cause::Lost { !region.away } else { region.failures.is_automatic };
         if cause == Cause::Failback || (cause == Cause::Lost && !self.is_automatic(lost)) {
             return Err(ControlRefusal::NotAutomatic(lost));
         }
         let blows: Vec<(RegionId, FenceEffect)> =
             self.regions.values().map(|home| (home.id, home.blow(lost, cause))).collect();
         let unseated = blows.iter().filter(|(_, blow)| matches!(blow, FenceEffect::Unseat)).count();
-        if blows.iter().all(|(_, blow)| matches!(blow, FenceEffect::None)) {
+        if !is_news && blows.iter().all(|(_, blow)| matches!(blow, FenceEffect::None)) {
             return Err(ControlRefusal::Phase(lost));
         }
         if u32::try_from(unseated).ok().and_then(|count| self.last_epoch.checked_add(count)).is_none() {
             return Err(ControlRefusal::EpochsExhausted);
+        }
+        if tracks_failures {
+            self.region_mut(lost)?.note_fence(cause, at);
         }
         for (home, blow) in blows {
             match blow {

@@ -12,6 +12,7 @@ mod areas;
 mod clears;
 mod command;
 mod distance;
+mod failback;
 mod forget;
 mod founding;
 mod grantors;
@@ -30,6 +31,7 @@ mod voters;
 pub use areas::{AreaRefusal, Compliance, Stage};
 pub use command::{ControlCommand, ControlOutcome, ControlRefusal, Step};
 pub use distance::{GroupTiming, RoundTrips};
+pub use failback::Failures;
 pub use forget::WayBack;
 pub use founding::Founding;
 pub use grantors::Grantors;
@@ -86,6 +88,8 @@ pub struct FailoverPolicy {
     /// How many tombstones a region keeps for one that is away and for which others act; `None` for
     /// [`TOMBSTONES_MAX_DEFAULT`].
     pub tombstones_max: Option<u64>,
+    /// Whether an automatic failover is undone automatically.
+    pub automatic_failback: bool,
 }
 
 /// How many tombstones a region keeps by default for one that is away. Each node of the region needs 13 MiB for them.
@@ -97,7 +101,13 @@ pub const TOMBSTONES_MAX_DEFAULT: u64 = 50_000;
 impl Default for FailoverPolicy {
     fn default() -> Self {
         // Every log is replayed from this state, so it does not follow the defaults of new clusters.
-        Self { mode: FailoverMode::Operator, mode_version: 0, lease_ms: 10_000, tombstones_max: None }
+        Self {
+            mode: FailoverMode::Operator,
+            mode_version: 0,
+            lease_ms: 10_000,
+            tombstones_max: None,
+            automatic_failback: false,
+        }
     }
 }
 
@@ -244,6 +254,7 @@ impl ControlState {
             ControlCommand::Outrun { region, tombstones, at } => self.outrun(region, tombstones, at)?,
             ControlCommand::Forget { region, at } => self.forget_region(region, at)?,
             ControlCommand::KeepTombstones { count_max } => self.failover.tombstones_max = Some(count_max),
+            ControlCommand::SetFailback { is_automatic } => self.failover.automatic_failback = is_automatic,
             ControlCommand::PutUser { name, over, user } => access::put_user(&mut self.users, name, over, *user)?,
             ControlCommand::DropUser { name } => access::drop_user(&mut self.users, &name)?,
             ControlCommand::SetAreas { areas, key, leaves_area } => self.set_areas(areas, key, leaves_area)?,

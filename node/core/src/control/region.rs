@@ -3,7 +3,7 @@
 //! Regions are numbered by configuration. Each region draws a random mark when it is founded; the mark distinguishes
 //! a region that was founded anew from the one that had its number before.
 
-use super::{Compliance, Successors, WayBack};
+use super::{Compliance, Failures, Successors, WayBack};
 use crate::{
     ids::{NodeId, RegionId, ShardId, Slot, Stamp},
     reconciliation::Tally,
@@ -63,6 +63,8 @@ pub struct Region {
     pub clients: BTreeSet<String>,
     /// How far it has followed the changes of where sessions may be held.
     pub compliance: Compliance,
+    /// Its recent failures.
+    pub failures: Failures,
 }
 
 /// Which regions act for a home region, and how a handover proceeds.

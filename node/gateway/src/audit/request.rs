@@ -16,6 +16,7 @@ const TOLD: &[&str] = &[
     "connections_max",
     "draining",
     "drop_token",
+    "failback",
     "failover",
     "first",
     "force",

@@ -19,6 +19,9 @@ pub struct PolicyArgs {
     /// Failover mode: `automatic` (when a lease expires) or `operator` (manual)
     #[arg(long, value_parser = ["automatic", "operator"])]
     failover: Option<String>,
+    /// Failback after an automatic failover: `automatic` (once the region is healthy and has caught up) or `operator`
+    #[arg(long, value_parser = ["automatic", "operator"])]
+    failback: Option<String>,
     /// Lease duration: how long a region may accept writes without contact with the others, such as 10s
     #[arg(long, value_name = "DURATION", value_parser = lease_ms)]
     lease: Option<u64>,
@@ -39,12 +42,12 @@ fn lease_ms(text: &str) -> Result<u64, String> {
 /// # Errors
 /// What went wrong, and what to do about it.
 pub async fn run(client: &Client, args: PolicyArgs) -> anyhow::Result<()> {
-    let PolicyArgs { failover, lease, tombstones, consent } = args;
+    let PolicyArgs { failover, failback, lease, tombstones, consent } = args;
     ensure!(
-        failover.is_some() || lease.is_some() || tombstones.is_some(),
-        "nothing to change\n  pass --failover automatic or operator, --lease DURATION, or --tombstones COUNT"
+        failover.is_some() || failback.is_some() || lease.is_some() || tombstones.is_some(),
+        "nothing to change\n  pass --failover or --failback with automatic or operator, --lease DURATION, or --tombstones COUNT"
     );
-    let policy = LossPolicy { failover, lease_ms: lease, tombstones_max: tombstones };
+    let policy = LossPolicy { failover, failback, lease_ms: lease, tombstones_max: tombstones };
     let now = client.call(operations::get_regions()).await;
     consent.ask(&or_why_not(now.map(|now| foreseen(&now, &policy)))?)?;
     client.call(operations::set_failover_policy(&policy)).await?;
@@ -52,7 +55,7 @@ pub async fn run(client: &Client, args: PolicyArgs) -> anyhow::Result<()> {
 }
 
 /// What the change means, in sentences.
-fn foreseen(now: &Regions, LossPolicy { failover, lease_ms, tombstones_max }: &LossPolicy) -> String {
+fn foreseen(now: &Regions, LossPolicy { failover, failback, lease_ms, tombstones_max }: &LossPolicy) -> String {
     let (decides, lease_ms) = (failover.as_ref().unwrap_or(&now.failover), lease_ms.unwrap_or(now.lease_ms));
     let (lease, before) = (show_duration(lease_ms), show_duration(now.lease_ms));
     let mut text = match (decides.as_str(), now.failover == *decides) {
@@ -70,6 +73,11 @@ fn foreseen(now: &Regions, LossPolicy { failover, lease_ms, tombstones_max }: &L
                        runs `sojourn region failover`.\n"
             .to_owned(),
     };
+    text.push_str(match (failback.as_deref(), now.automatic_failback) {
+        (Some("automatic"), false) => "After an automatic failover, a region will fail back once it is healthy.\n",
+        (Some("operator"), true) => "A region will not fail back until an operator runs `sojourn region failback`.\n",
+        _ => "",
+    });
     if let Some(count) = tombstones_max {
         let before = now.tombstones_max;
         text.push_str(&format!("The tombstone limit for an absent region will be {count}, instead of {before}.\n"));

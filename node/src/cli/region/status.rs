@@ -129,6 +129,9 @@ fn details(region: &RegionStatus) -> String {
         lines.push(format!("{name}: regions that did not report during the failover: {}", region.unheard.join(", ")));
     }
     lines.extend(missing(&region.cut).into_iter().map(|what| format!("{name}: {what}")));
+    lines.extend(
+        region.failback_after_ms.map(|ms| format!("{name}: fails back automatically once healthy for {}", about(ms))),
+    );
     lines.extend(way_back(region).map(|how| format!("{name}: {how}")));
     if let Some(orphans) = &region.orphans {
         lines.push(format!("{name}: unreplicated writes: {}", became(orphans)));

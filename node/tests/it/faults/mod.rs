@@ -355,6 +355,7 @@ fn a_region_is_lost(ward: &Ward) {
     // The doctor finds the others through the first region.
     let lost = others.into_iter().find(|region| *region != "na").expect("one");
     ward.region.set(leader);
+    ward.world.done(&["region", "policy", "--failback", "operator"]);
     ward.world.dev(&["kill", lost]).done();
     ward.mend(
         ("critical", "region_away"),

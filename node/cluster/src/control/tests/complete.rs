@@ -44,8 +44,12 @@ impl World {
             self.wan.attach(abroad(number), Some(connector.receiver()));
             let (id, name) = (RegionId(region), neighbour(region).name);
             let directory = connector.directory(home_choice::Region { id, name, coordinates: None, open: true });
-            let options =
-                ControlOptions { failover: self.failover, lease_ms: LEASE_MS_DEFAULT, consistency: Default::default() };
+            let options = ControlOptions {
+                failover: self.failover,
+                lease_ms: LEASE_MS_DEFAULT,
+                automatic_failback: true,
+                consistency: Default::default(),
+            };
             let control = connector.control(&node, &directory, options);
             drop(spawn(connector.join(
                 node.clone(),
