@@ -1,10 +1,10 @@
-//! Recovers from a full disk without a restart.
+//! Keeps one group from filling the shared log, and recovers from a full disk without a restart.
 
 use crate::{
     controller::{Controller, Next, Schedule, StepResult},
-    host::Host,
+    host::{Host, options::is_shard},
 };
-use sojourn_storage::log::Log;
+use sojourn_storage::{engine::blocking, log::Log};
 use std::{sync::Arc, time::Duration};
 
 /// How often a node checks whether the log lacks disk space.
@@ -29,6 +29,10 @@ impl Controller for LogSpace {
             self.host.system.save_soon();
             self.host.shards.all().iter().for_each(|(_, shard)| shard.group.save_soon());
             self.log.retry_space();
+        }
+        if self.log.is_long() {
+            let log = self.log.clone();
+            blocking(&self.host.env, "log-relocate", async move { log.relocate(is_shard) }).await?;
         }
         Ok(Next::Scheduled)
     }

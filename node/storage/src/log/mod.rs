@@ -11,6 +11,7 @@
 //! - `group_commit`: the writer, the only loop that writes and syncs frames. `segment_pool`: the steward, which
 //!   prepares and recycles segments.
 //! - `reservation`: space for entries that are still on their way to the log.
+//! - `relocation`: keeps a stuck group from pinning the segments of the others.
 //!
 //! Invariants:
 //! 1. An operation whose `done` was called with `Ok` is recovered by every later open, or the open is refused.
@@ -27,6 +28,7 @@ mod group;
 mod group_commit;
 mod options;
 mod recovery;
+mod relocation;
 mod replay;
 mod reservation;
 mod segment_pool;

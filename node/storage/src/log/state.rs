@@ -35,6 +35,8 @@ pub(super) struct Item {
     pub ticket: u64,
     /// Bytes of disk space reserved for it, including its share of frame overhead.
     pub charge: u64,
+    /// The room that a frame needs for it and the records that must share its frame; 0 for those.
+    pub unit_bytes: u64,
     pub done: Option<Done>,
 }
 
@@ -150,7 +152,15 @@ impl State {
         self.queue_bytes += bytes;
         self.queue_charge += charge;
         self.queue_largest = self.queue_largest.max(bytes);
-        self.queue.push_back(Item { record, ticket, charge, done });
+        self.queue.push_back(Item { record, ticket, charge, unit_bytes: bytes, done });
+    }
+
+    /// Makes the last queued records durable together or not at all. They were checked to fit like one record.
+    pub fn keep_in_one_frame(&mut self, records: usize) {
+        let first = self.queue.len() - records;
+        let bytes = self.queue.range_mut(first..).map(|item| std::mem::take(&mut item.unit_bytes)).sum();
+        self.queue[first].unit_bytes = bytes;
+        self.queue_largest = self.queue_largest.max(bytes);
     }
 
     /// Overwrites the group's queued committed value, if nothing of the group was queued after it.
@@ -159,6 +169,7 @@ impl State {
         let Some(item) = queued.and_then(|at| self.queue.get_mut(usize::try_from(at).ok()?)) else { return false };
         let (old, new) = (item.record.encoded_bytes(), record.encoded_bytes());
         item.record = record.clone();
+        item.unit_bytes = new;
         item.charge = item.charge - old + new;
         self.queue_charge = self.queue_charge - old + new;
         self.queue_bytes = self.queue_bytes - old + new;
@@ -184,7 +195,7 @@ impl State {
             return Plan::Nothing;
         }
         let mut states = Vec::new();
-        if leaves || first.is_some_and(|first| FRAME_HEADER_BYTES + first.record.encoded_bytes() > self.tail_bytes()) {
+        if leaves || first.is_some_and(|first| FRAME_HEADER_BYTES + first.unit_bytes > self.tail_bytes()) {
             let Some(next) = self.ahead.pop_front() else { return Plan::Stuck };
             self.current = next.header.sequence;
             self.offset = SEGMENT_HEADER_BYTES;
@@ -214,8 +225,10 @@ impl State {
         let mut items = Vec::new();
         let mut taken_bytes = 0;
         while let Some(item) = self.queue.front() {
-            let bytes = item.record.encoded_bytes();
-            if taken_bytes + bytes > tail_bytes || (taken_bytes > 0 && taken_bytes + bytes > batch_bytes_max) {
+            let bytes = item.unit_bytes;
+            if taken_bytes + bytes > tail_bytes
+                || (bytes > 0 && taken_bytes > 0 && taken_bytes + bytes > batch_bytes_max)
+            {
                 break;
             }
             let item = self.queue.pop_front()?;

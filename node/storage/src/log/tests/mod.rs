@@ -5,6 +5,7 @@ mod crash;
 mod damage;
 mod faults;
 mod model;
+mod relocation;
 mod space;
 
 use super::{GroupLog, GroupState, Log, LogEntry, LogFailure, LogOptions, OpenError};
