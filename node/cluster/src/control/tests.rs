@@ -4,6 +4,7 @@
 
 mod complete;
 mod distances;
+mod drain;
 mod failback;
 mod failover;
 mod founding_anew;

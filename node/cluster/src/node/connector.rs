@@ -8,6 +8,7 @@ use crate::{
     geo::home_choice::Region,
     membership::discovery::Discovery,
     pipeline::remote_requests::RemoteRequests,
+    relocation::former_origins::FormerOrigins,
     replication::{
         followers::{Followers, Replication},
         revocations::{self, RevocationSync},
@@ -172,6 +173,7 @@ impl WorldConnector {
                 collector.clone(),
             ));
             controllers.spawn(collector);
+            controllers.spawn(FormerOrigins(store.clone()));
             controllers.spawn(RevocationSync(store.clone()));
             controllers.spawn(NamespaceSync::new(store.clone(), control));
             discovery.start(&controllers);

@@ -11,6 +11,8 @@ type Sequence = (ShardId, bool);
 /// The request ids that this node has in use.
 pub struct RequestIds {
     origin: u64,
+    /// The origins of this node's earlier processes.
+    former: Mutex<Vec<u64>>,
     shards: Mutex<BTreeMap<Sequence, UnderWay>>,
 }
 
@@ -23,7 +25,14 @@ struct UnderWay {
 impl RequestIds {
     /// A node draws `origin` at random when it starts. 0 stands for no request id, so 1 is used instead.
     pub fn new(origin: u64) -> Self {
-        Self { origin: origin.max(1), shards: Mutex::new(BTreeMap::new()) }
+        Self { origin: origin.max(1), former: Mutex::default(), shards: Mutex::new(BTreeMap::new()) }
+    }
+
+    /// Takes the origins of earlier processes, whose requests nobody repeats. Returns that of this process.
+    pub fn succeed(&self, mut former: Vec<u64>) -> u64 {
+        former.retain(|origin| *origin != self.origin);
+        *self.former.lock() = former;
+        self.origin
     }
 
     /// Gives request ids to those of `commands` that have none. The ids stay open, and so the shards remember the
@@ -52,7 +61,12 @@ impl RequestIds {
         let shards = self.shards.lock();
         let own = shards.iter().map(|(shard, under_way)| (self.origin_of(*shard), under_way));
         let asked = own.filter(|(origin, _)| origins.contains(origin));
-        asked.map(|(origin, UnderWay { last, open })| (origin, open.first().copied().unwrap_or(last + 1))).collect()
+        let current =
+            asked.map(|(origin, UnderWay { last, open })| (origin, open.first().copied().unwrap_or(last + 1)));
+        // The inverse of `origin_of`. There are no more shards than slots.
+        let is_former =
+            |origin: &&u64| self.former.lock().iter().any(|base| origin.wrapping_sub(*base) & !(1 << 32) < 1 << 16);
+        current.chain(origins.iter().filter(is_former).map(|origin| (*origin, u64::MAX))).collect()
     }
 
     /// Each shard has an origin of its own. Sequence numbers are counted per shard here, but another region may hold
