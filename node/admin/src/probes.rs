@@ -56,6 +56,9 @@ Users, regions, migrations, keys, backups and the audit log have their own paths
 ";
 
 pub(super) async fn ready(node: Node) -> (StatusCode, String) {
+    if let Some(reason) = node.control.as_ref().and_then(|control| control.exclusion()) {
+        return readiness(&[reason.to_owned()]);
+    }
     judged(&node.backend.topology(), node.started.elapsed())
 }
 

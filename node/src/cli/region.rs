@@ -4,6 +4,7 @@ mod areas;
 mod conflicts;
 mod drain;
 mod failover;
+mod lifecycle;
 mod policy;
 mod status;
 
@@ -46,6 +47,17 @@ enum Act {
     Failover(failover::FailOverArgs),
     /// Make a region primary for its own sessions again, after it has returned and been reconciled
     Failback(failover::FailBackArgs),
+    /// Add a region to the cluster without restarting other nodes
+    ///
+    /// Start its nodes, before or after this command, with the cluster's `region.world` and `world.secret` and with all
+    /// regions in `world.regions`. They are not ready until the region has joined. The command can be repeated, also to
+    /// correct an address.
+    Add(lifecycle::AddArgs),
+    /// Permanently remove a running region without losing a session
+    ///
+    /// Drains the region, fails it over, waits until its writes are reconciled, and removes it. Send its clients to other
+    /// regions first. If the command is interrupted, run it again to resume.
+    Retire(lifecycle::RetireArgs),
     /// Permanently remove a lost region from the cluster
     ///
     /// The region must already be failed over; the acting primaries keep its sessions. Its nodes can never rejoin with
@@ -95,6 +107,8 @@ pub async fn run(args: RegionArgs) -> anyhow::Result<()> {
         Act::Failback(args) => failover::fail_back(&client, args).await,
         Act::Drain(args) => drain::run(&client, args).await,
         Act::Policy(args) => policy::run(&client, args).await,
+        Act::Add(args) => lifecycle::add(&client, args).await,
+        Act::Retire(args) => lifecycle::retire(&client, args).await,
         Act::Forget(args) => failover::forget(&client, args).await,
         Act::Conflicts(args) => conflicts::run(&client, args).await,
         Act::Route { address, shown } => {

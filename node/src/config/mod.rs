@@ -33,6 +33,7 @@ pub use listen::Listen;
 pub use raw_values::{Given, read_environment};
 pub use source::Texts;
 pub use traces::TracingConfig;
+pub(crate) use world::regions as parse_regions;
 pub use world::{USUAL_REGIONS, WorldConfig, WorldSecret};
 
 use crate::telemetry::{LogFormat, LogOptions};

@@ -135,7 +135,7 @@ fn usual_number(name: &str) -> Option<RegionId> {
 ///
 /// # Errors
 /// What to write instead.
-pub(super) fn regions(text: &str) -> Result<BTreeMap<RegionId, Neighbour>, String> {
+pub(crate) fn regions(text: &str) -> Result<BTreeMap<RegionId, Neighbour>, String> {
     let mut regions: BTreeMap<RegionId, Neighbour> = BTreeMap::new();
     for one in text.split(',').map(str::trim).filter(|one| !one.is_empty()) {
         let (id, neighbour) = region(one).ok_or_else(|| {

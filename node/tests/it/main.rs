@@ -27,6 +27,7 @@ mod packages;
 mod process;
 mod refuse;
 mod region_faults;
+mod region_lifecycle;
 mod released;
 mod residency;
 mod resp;

@@ -5,7 +5,7 @@ use crate::{wire_enum, wire_struct};
 use sojourn_core::{
     RegionId, Slot,
     control::{
-        Acting, AreaRefusal, Cause, Compliance, ControlCommand, ControlOutcome, ControlRefusal, ControlState,
+        Acting, Admitted, AreaRefusal, Cause, Compliance, ControlCommand, ControlOutcome, ControlRefusal, ControlState,
         FailoverMode, FailoverPolicy, Failures, FeedPosition, Gap, Grant, Grantors, Handover, Phase, Region, Routing,
         Stage, Step, Successors, WayBack, WorldNamespace,
     },
@@ -106,7 +106,9 @@ wire_struct!(ControlState {
     @6 users,
     @11 residency,
     @13 grantors,
+    @13 admitted,
 });
+wire_struct!(Admitted { name, entrances });
 wire_struct!(Grantors { nodes, since, unsealed, has_older_leases }, may_be_left_out: |grantors| grantors.nodes.is_empty());
 wire_struct!(LeaseRequest { node, seen, homes, is_healthy });
 wire_struct!(GrantReport { uptime_ms, quiet_ms });
@@ -142,6 +144,8 @@ wire_enum!(ControlCommand {
     @13 81 => SealGrantors { since },
     @13 82 => ExpireLeases { since, waited_ms },
     @13 83 => SetFailback { is_automatic },
+    @13 84 => Admit { region, admitted },
+    @13 85 => Retire { region, at },
 });
 
 wire_enum!(Step {

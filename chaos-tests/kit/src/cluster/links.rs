@@ -34,10 +34,12 @@ impl Links {
 
     /// The configuration keys with which a region's nodes reach the other regions.
     pub fn keys(&self, layout: &Layout, region: usize) -> Vec<(&'static str, String)> {
-        let regions = layout.spec.regions.iter().enumerate().map(|(number, name)| {
-            let peers = (0..layout.spec.nodes).map(|node| layout.addresses(number, node)[0].to_string());
-            format!("{number}:{name}={}", Vec::from_iter(peers).join("/"))
-        });
+        let is_listed = |number: usize| number == region || layout.spec.unlisted != Some(number);
+        let regions =
+            layout.spec.regions.iter().enumerate().filter(|(number, _)| is_listed(*number)).map(|(number, name)| {
+                let peers = (0..layout.spec.nodes).map(|node| layout.addresses(number, node)[0].to_string());
+                format!("{number}:{name}={}", Vec::from_iter(peers).join("/"))
+            });
         vec![
             ("region.id", region.to_string()),
             ("region.name", layout.spec.regions[region].clone()),

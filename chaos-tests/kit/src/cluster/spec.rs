@@ -24,6 +24,8 @@ pub enum Supervisor {
 pub struct Spec {
     /// The names of the regions. The first three must be `na`, `eu` and `apac`, as `sojourn dev` numbers them.
     pub regions: Vec<String>,
+    /// A region that the configuration of the others does not list. Needs [`Supervisor::Test`].
+    pub unlisted: Option<usize>,
     /// Nodes per region.
     pub nodes: usize,
     /// Shards per region.
@@ -63,6 +65,7 @@ impl Spec {
     pub fn new(regions: &str, nodes: usize) -> Self {
         Self {
             regions: regions.split(',').map(str::to_owned).collect(),
+            unlisted: None,
             nodes,
             shards: 4,
             delays: Vec::new(),

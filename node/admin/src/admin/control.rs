@@ -74,7 +74,7 @@ pub async fn fail_over(node: Node, Body(FailOver { region, force }): Body<FailOv
         let view = control.view().await;
         check_heirs(&FailOverPlan::of(&state, lost, view.here, view.figures.as_ref(), None))?;
     }
-    control.fail_over(lost, force, node.backend.now_ms()).await?;
+    control.fail_over(lost, force, node.backend.now_ms()).await.map_err(|error| explained(error, &state))?;
     control.wait_applied(state.version + 1).await;
     Ok(DONE)
 }
@@ -118,7 +118,7 @@ pub async fn fail_back(
         if matches!(error, NotAgreed::Refused(_)) && now.is_failed_back(named(&now, &region)?) {
             return Ok(DONE);
         }
-        return Err(cannot_take_over(&node, &region).unwrap_or_else(|| error.into()));
+        return Err(cannot_take_over(&node, &region).unwrap_or_else(|| explained(error, &now)));
     }
     control.wait_applied(state.version + 1).await;
     Ok(DONE)
@@ -147,13 +147,20 @@ fn cannot_take_over(node: &Node, region: &str) -> Option<HttpError> {
 
 pub async fn drain(node: Node, Body(DrainRegion { region, draining }): Body<DrainRegion>) -> Answer<Done> {
     tracing::info!(target: "audit", region, draining, "setting region drain state");
+    if draining {
+        check_drainable(&node)?;
+    }
+    agree(&node, &region, |region| ControlCommand::Drain { region, draining }).await
+}
+
+pub(super) fn check_drainable(node: &Node) -> Result<(), HttpError> {
     let local = node.backend.region();
     let migrates = |it: &&Namespace| it.policy.moving.migration.as_ref().is_some_and(Migration::has_several_stores);
-    if let Some(Namespace { name, .. }) = local.namespaces.values().find(migrates).filter(|_| draining) {
+    if let Some(Namespace { name, .. }) = local.namespaces.values().find(migrates) {
         let error = format!("namespace {name} is being migrated from several stores, so sessions cannot be rehomed");
         return Err(HttpError::new(StatusCode::CONFLICT, &error, "finish that migration first"));
     }
-    agree(&node, &region, |region| ControlCommand::Drain { region, draining }).await
+    Ok(())
 }
 
 pub async fn plan_drain(node: Node, Body(RegionName { region }): Body<RegionName>) -> Answer<Draining> {
@@ -231,7 +238,7 @@ pub(super) fn named<'a>(state: &'a ControlState, name: &str) -> Result<&'a Regio
 }
 
 pub(super) async fn propose(control: &Control, known: &ControlState, command: ControlCommand) -> Answer<Done> {
-    control.propose(command).await?;
+    control.propose(command).await.map_err(|error| explained(error, known))?;
     // So that the operator's next request to this node already sees the change.
     control.wait_applied(known.version + 1).await;
     Ok(DONE)
@@ -244,6 +251,14 @@ pub(super) fn world(node: &Node) -> Result<(&Control, Arc<ControlState>), HttpEr
     })?;
     let state = control.watch().borrow().clone().ok_or(NotAgreed::NotFounded)?;
     Ok((control, state))
+}
+
+/// The error with regions by their names.
+pub(super) fn explained(error: NotAgreed, state: &ControlState) -> HttpError {
+    match error {
+        NotAgreed::Refused(refusal) => HttpError::new(StatusCode::CONFLICT, &refusal.explain(state), ""),
+        other => other.into(),
+    }
 }
 
 impl From<NotAgreed> for HttpError {

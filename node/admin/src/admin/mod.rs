@@ -15,6 +15,7 @@ mod migrations;
 mod namespaces;
 pub mod operations;
 mod prune;
+mod region_lifecycle;
 mod scan;
 mod session_move;
 mod sessions;

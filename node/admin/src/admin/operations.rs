@@ -140,6 +140,18 @@ declare! {
         /// Preview a region drain.
         plan_region_drain(body: RegionName) -> Draining | 404 | 409
             = POST "/v1/regions/drain/plan", VIEWER, UNAUDITED, control::plan_drain;
+        /// Admit a new region to the cluster. It joins as soon as its nodes connect.
+        add_region(body: AddRegion) -> Done | 409
+            = POST "/v1/regions/add", ADMIN, writes("region.add"), region_lifecycle::add;
+        /// Preview the addition of a region, or show its progress.
+        plan_region_addition(body: AddRegion) -> RegionChange | 409
+            = POST "/v1/regions/add/plan", VIEWER, UNAUDITED, region_lifecycle::plan_addition;
+        /// Take the next step in retiring a running region. Repeat the request until all steps are done. This cannot be undone.
+        retire_region(body: RegionName) -> RegionChange | 404 | 409
+            = POST "/v1/regions/retire", ADMIN, writes("region.retire"), region_lifecycle::retire;
+        /// Preview the retirement of a region, or show its progress.
+        plan_region_retirement(body: RegionName) -> RegionChange | 404 | 409
+            = POST "/v1/regions/retire/plan", VIEWER, UNAUDITED, region_lifecycle::plan_retirement;
         /// Remove a lost region permanently. The region must be failed over. This cannot be undone.
         forget_region(body: RegionName) -> Done | 404 | 409
             = POST "/v1/regions/forget", ADMIN, writes("region.forget"), control::forget;

@@ -16,6 +16,7 @@ mod migration;
 mod namespace;
 mod rebalance;
 mod region_drain;
+mod region_lifecycle;
 mod region_status;
 mod session;
 mod slots;
@@ -46,6 +47,7 @@ pub use migration::{
 pub use namespace::{Change, Create, Created, Namespace, Namespaces};
 pub use rebalance::{Advice, Coming, Kept, Lead, Move, Rebalance, SetRebalancing, WhatIf};
 pub use region_drain::{DrainRegion, Draining, Goes, Stays};
+pub use region_lifecycle::{AddRegion, RegionChange};
 pub use region_status::{Acts, Cut, Orphans, RegionStatus, Stray};
 pub use session::{
     Counted, Destroyed, Find, Found, List, MoveSession, MovedSession, Page, Place, Prune, Pruned, RevokeOthers,

@@ -56,6 +56,16 @@ impl Controller for AutomaticFailback {
     }
 }
 
+impl super::Control {
+    /// Whether a region has the recent writes of all other primaries.
+    pub async fn has_all_replicas(&self, region: RegionId) -> bool {
+        let Some(state) = self.member.known.latest() else { return false };
+        let primaries =
+            state.regions.values().flat_map(|home| home.holders()).filter(|other| *other != region).collect();
+        self.member.shard_reports(region).await.is_ok_and(|shards| is_caught_up(&shards, &primaries))
+    }
+}
+
 impl ControlMember {
     fn due_failbacks(&self, state: &ControlState) -> Vec<RegionId> {
         let mut due = self.liveness.lock().due_failbacks(state, self.now_ms());

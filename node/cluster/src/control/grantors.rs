@@ -97,7 +97,7 @@ impl GrantorChange {
             return false;
         }
         let mut others = member.directory.others();
-        others.retain(|id| state.regions.get(id).is_none_or(|region| !region.away && !region.is_forgotten()));
+        others.retain(|id| state.regions.get(id).is_none_or(|region| !region.away));
         let formats = join_all(others.into_iter().map(|region| client.call(remote::FORMATS, region, ()))).await;
         formats.into_iter().all(|answer| answer.and_then(|it| it.0).is_ok_and(|it| it.written >= GRANTORS_SINCE.into()))
     }

@@ -112,14 +112,34 @@ impl Control {
         self
     }
 
-    /// Starts taking part in the control group of `world`, once the region is founded.
-    pub(crate) async fn start(&self, world: u128, metadata: &Metadata) {
+    /// Loads the cached metadata of `world`. It may have regions that the configuration lacks, so no request is routed before this.
+    pub(crate) async fn recall(&self, world: u128) {
         let member = &self.member;
         let (env, file) = (member.host.env(), member.storage.control_file());
         if let Some(state) = cached_state::recall(env, file.clone(), world).await {
             member.known.note_saved(state.version);
             member.known.learn(state, member.mark());
         }
+        if let Some(state) = self.watch().borrow().clone() {
+            member.directory.update_control_state(state);
+        }
+    }
+
+    /// Why clients should not be sent to this region, if the cluster exists and the region is not part of it.
+    pub fn exclusion(&self) -> Option<&'static str> {
+        let ControlMember { directory, here, .. } = &*self.member;
+        let Some(state) = self.watch().borrow().clone() else {
+            let exists =
+                directory.others().into_iter().any(|other| directory.location(other).is_some_and(|it| it.control > 0));
+            return exists
+                .then_some("this region has not joined the cluster: if it is new, admit it with `sojourn region add`");
+        };
+        state.regions.get(here)?.is_forgotten().then_some("this region was removed from the cluster: stop its nodes")
+    }
+
+    /// Starts taking part in the control group, after [`Self::recall`].
+    pub(crate) fn start(&self, metadata: &Metadata) {
+        let member = &self.member;
         let controllers = &member.controllers;
         controllers.spawn(MetadataCache { member: member.clone(), kept: member.known.version() });
         let plane: Weak<ControlMember> = Arc::downgrade(member);

@@ -129,7 +129,8 @@ impl World {
         let (founded, starting) = (node.clone(), control.clone());
         drop(spawn(async move {
             let world = founded.host.founded().await;
-            starting.start(world, &founded.metadata).await;
+            starting.recall(world).await;
+            starting.start(&founded.metadata);
         }));
         self.running.insert(number, Running { node, control });
     }

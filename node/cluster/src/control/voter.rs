@@ -318,7 +318,7 @@ impl ControlMember {
 
     /// Shows operators why the world does not take this region in.
     fn complain(&self, refusal: &ControlRefusal) {
-        let refusal = Some(refusal.to_string());
+        let refusal = Some(refusal.explain(&self.known.latest().unwrap_or_default()));
         let mut complaint = self.complaint.lock();
         if *complaint != refusal {
             tracing::error!(reason = refusal, "the cluster rejected this region");

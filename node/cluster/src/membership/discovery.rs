@@ -10,7 +10,7 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
 use sojourn_consensus::peers::Enquiry;
 use sojourn_core::{Bug, RegionId, Slot};
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout};
 
 /// How often each region is asked.
@@ -43,11 +43,11 @@ impl Discovery {
 
     /// Each region has its own controllers, so one that does not answer delays no other.
     pub fn start(&self, controllers: &ControllerGroup) {
-        for region in self.directory.others() {
-            let due = Arc::new(Mutex::new(Instant::now()));
-            let direct = DirectDiscovery { discovery: self.clone(), region, due: due.clone() };
-            controllers.spawn_pair(direct, RelayedDiscovery { discovery: self.clone(), region, due, attempt: 0 });
-        }
+        controllers.spawn(NewRegions {
+            discovery: self.clone(),
+            controllers: controllers.clone(),
+            started: BTreeSet::new(),
+        });
     }
 
     /// Has one node of each third region ask. Returns whether one of them got a valid answer.
@@ -74,6 +74,31 @@ impl Discovery {
         let (directory, ours) = (&self.directory, self.host.region());
         let has_answered = timeout(ASK_OTHERS_TIMEOUT, directory.ask(region, &*self.enquiry, &ours)).await.ok()?;
         directory.location(region).filter(|_| has_answered).map(Arc::unwrap_or_clone)
+    }
+}
+
+/// Starts the controllers for each region, also for one that is added later.
+struct NewRegions {
+    discovery: Discovery,
+    controllers: ControllerGroup,
+    started: BTreeSet<RegionId>,
+}
+
+impl Controller for NewRegions {
+    const NAME: &'static str = "new_regions";
+
+    fn schedule(&self) -> Schedule {
+        Schedule::every(ASK_AGAIN_AFTER)
+    }
+
+    async fn step(&mut self) -> StepResult {
+        let Self { discovery, controllers, started } = self;
+        for region in discovery.directory.contacts().into_iter().filter(|region| started.insert(*region)) {
+            let due = Arc::new(Mutex::new(Instant::now()));
+            let direct = DirectDiscovery { discovery: discovery.clone(), region, due: due.clone() };
+            controllers.spawn_pair(direct, RelayedDiscovery { discovery: discovery.clone(), region, due, attempt: 0 });
+        }
+        Ok(Next::Scheduled)
     }
 }
 
@@ -123,7 +148,10 @@ impl Controller for RelayedDiscovery {
             return Ok(Next::Done);
         }
         let is_overdue = self.due.lock().elapsed() >= OVERDUE;
-        if is_overdue && !self.discovery.ask_others(self.region, self.attempt).await {
+        if is_overdue
+            && self.discovery.directory.others().contains(&self.region)
+            && !self.discovery.ask_others(self.region, self.attempt).await
+        {
             self.attempt += 1;
         }
         Ok(Next::Scheduled)

@@ -154,8 +154,9 @@ impl WorldConnector {
             collector.serve_remote(&mut handlers);
             RemoteServer::start(&node, &self.rpc, handlers, &control);
             let client = RegionClient::new(peers.clone(), directory.clone(), host.env.clone());
+            control.recall(world).await;
             node.connect_regions(Arc::new(client), control.watch());
-            control.start(world, &node.metadata).await;
+            control.start(&node.metadata);
 
             let controllers = node.controllers.group();
             let driver = Driver {

@@ -112,6 +112,8 @@ impl Controller for Replication {
         let Self { host, directory, peers, followers, repaired, page_reach, compare_every, streams } = self;
         let RunningStreams { running, known, seen, open } = streams;
         let (led, region) = (host.led(), host.region());
+        // Also to a region that is only admitted, so that no request waits for connections when it joins.
+        *open = keep_open(&peers.rpc, open, directory.nodes());
         let followed = directory.followed();
         let others: Vec<_> = followed.iter().filter_map(|other| directory.location(*other)).collect();
         // The shards of a region that has never answered are not known. Its first one stands for all in the lag.
@@ -126,7 +128,6 @@ impl Controller for Replication {
             return Ok(Next::Scheduled);
         }
         *seen = Some(sight);
-        *open = keep_open(&peers.rpc, open, directory.nodes());
         known.retain(|leading, _| led.iter().any(|led| (led.shard, led.term) == *leading));
         let mut wanted: BTreeMap<Task, Follower> = BTreeMap::new();
         for led in led {

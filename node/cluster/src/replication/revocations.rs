@@ -209,5 +209,5 @@ fn reaches_all(store: &Store, others: &[RegionId]) -> bool {
     let Some(router) = store.host.router.get() else { return !store.host.options.has_neighbours };
     let world = router.world.borrow();
     let is_known = |region: &RegionId| *region == router.here || others.contains(region);
-    world.as_ref().is_some_and(|world| world.regions.keys().all(is_known))
+    world.as_ref().is_some_and(|world| world.members().all(|region| is_known(&region.id)))
 }

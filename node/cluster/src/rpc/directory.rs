@@ -41,7 +41,9 @@ pub struct Neighbour {
 /// What a node knows of the other regions.
 pub struct RegionDirectory {
     own: Region,
-    neighbours: BTreeMap<RegionId, Neighbour>,
+    configured: BTreeMap<RegionId, Neighbour>,
+    /// Those, and the regions that only the cluster metadata has.
+    neighbours: Mutex<BTreeMap<RegionId, Neighbour>>,
     roster: Arc<RemoteRoster>,
     pub(crate) silent_nodes: Arc<SilentNodes>,
     known: Mutex<BTreeMap<RegionId, Arc<RegionLocation>>>,
@@ -61,12 +63,37 @@ impl RegionDirectory {
     pub(crate) fn new(own: Region, neighbours: BTreeMap<RegionId, Neighbour>, roster: Arc<RemoteRoster>) -> Self {
         let regions = Mutex::new(regions(&own, &neighbours, &BTreeMap::new(), None));
         let (known, heard, unanswered, agreed, complaints, silent_nodes) = Default::default();
-        Self { own, neighbours, roster, silent_nodes, known, regions, heard, unanswered, agreed, complaints }
+        Self {
+            own,
+            configured: neighbours.clone(),
+            neighbours: neighbours.into(),
+            roster,
+            silent_nodes,
+            known,
+            regions,
+            heard,
+            unanswered,
+            agreed,
+            complaints,
+        }
     }
 
-    /// All other regions.
+    /// The other regions that requests have to consider: not those that were removed, or are only admitted.
     pub fn others(&self) -> Vec<RegionId> {
-        self.neighbours.keys().copied().collect()
+        let mut others = self.contacts();
+        if let Some(world) = self.control_state() {
+            others.retain(|id| world.regions.get(id).map_or(self.configured.contains_key(id), |it| !it.is_forgotten()));
+        }
+        others
+    }
+
+    /// All regions that may connect to this node.
+    pub(crate) fn contacts(&self) -> Vec<RegionId> {
+        self.neighbours.lock().keys().copied().collect()
+    }
+
+    fn neighbour(&self, region: RegionId) -> Option<Neighbour> {
+        self.neighbours.lock().get(&region).cloned()
     }
 
     /// The other regions whose change streams this region follows: not those that have to return by copy, nor those
@@ -76,14 +103,14 @@ impl RegionDirectory {
         let is_barred = |region: &RegionId| {
             agreed.as_ref().and_then(|world| world.regions.get(region)).is_some_and(|region| !region.is_waited_for())
         };
-        self.neighbours.keys().copied().filter(|region| !is_barred(region)).collect()
+        self.others().into_iter().filter(|region| !is_barred(region)).collect()
     }
 
     /// The names of the regions that have never given a valid answer, each with what was wrong with the one they
     /// gave.
     pub(crate) fn unreached(&self) -> Vec<(String, Option<String>)> {
         let (known, complaints) = (self.known.lock(), self.complaints.lock());
-        let unmet = self.neighbours.iter().filter(|(region, _)| !known.contains_key(region));
+        let unmet = self.configured.iter().filter(|(region, _)| !known.contains_key(region));
         unmet.map(|(region, neighbour)| (neighbour.name.clone(), complaints.get(region).cloned())).collect()
     }
 
@@ -125,7 +152,7 @@ impl RegionDirectory {
 
     /// The same for all other regions.
     pub(crate) fn voters(&self) -> Vec<NodeId> {
-        self.neighbours.keys().filter_map(|region| self.voter(*region)).collect()
+        self.contacts().into_iter().filter_map(|region| self.voter(region)).collect()
     }
 
     /// The numbers of a region's nodes. The leader of the shard that holds `slot` comes first, and silent nodes last.
@@ -141,7 +168,7 @@ impl RegionDirectory {
     /// Asks the known nodes of a region, then its configured addresses, one after the other. Returns whether one gave
     /// a valid answer.
     pub(crate) async fn ask(&self, region: RegionId, enquiry: &dyn Enquiry, ours: &RegionState) -> bool {
-        let Some(neighbour) = self.neighbours.get(&region) else { return false };
+        let Some(neighbour) = self.neighbour(region) else { return false };
         let known = self.location(region);
         let mut nodes = Vec::from_iter(known.iter().flat_map(|known| &known.nodes));
         nodes.sort_by_cached_key(|(node, _)| self.silent_nodes.is_silent(RemoteRoster::number(region, **node)));
@@ -175,8 +202,8 @@ impl RegionDirectory {
 
     /// Takes in what `teller` says of a region, if that fits this one. Returns whether it does.
     pub(crate) fn believe(&self, region: RegionId, teller: &str, told: RegionLocation, ours: &RegionState) -> bool {
-        let Some(neighbour) = self.neighbours.get(&region) else { return false };
-        let checked = self.check(region, neighbour, &told, ours);
+        let Some(neighbour) = self.neighbour(region) else { return false };
+        let checked = self.check(region, &neighbour, &told, ours);
         checked.map(|()| self.learn(region, told)).map_err(|complaint| self.complain(region, teller, complaint)).is_ok()
     }
 
@@ -241,7 +268,17 @@ impl RegionDirectory {
     /// Takes over a new state of the control group, and notes which regions take no new sessions.
     pub(crate) fn update_control_state(&self, world: Arc<ControlState>) {
         let known = self.known.lock();
+        let joined = world.regions.values().map(|region| (region.id, &region.name, &region.entrances));
+        let admitted = world.admitted.iter().map(|(id, region)| (*id, &region.name, &region.entrances));
+        let mut neighbours = self.configured.clone();
+        for (id, name, entrances) in joined.chain(admitted).filter(|(id, ..)| *id != self.own.id) {
+            neighbours
+                .entry(id)
+                .or_insert_with(|| Neighbour { name: name.clone(), entrances: entrances.iter().cloned().collect() });
+        }
+        self.roster.set_names(neighbours.iter().map(|(id, neighbour)| (*id, neighbour.name.clone())).collect());
         *self.agreed.lock() = Some(world);
+        *self.neighbours.lock() = neighbours;
         self.note(&known);
     }
 
@@ -251,7 +288,7 @@ impl RegionDirectory {
     }
 
     fn note(&self, known: &BTreeMap<RegionId, Arc<RegionLocation>>) {
-        let now = regions(&self.own, &self.neighbours, known, self.agreed.lock().as_deref());
+        let now = regions(&self.own, &self.neighbours.lock(), known, self.agreed.lock().as_deref());
         let mut regions = self.regions.lock();
         // Keep the same `Arc` while nothing changes: others compare it by address.
         if *regions != now {
@@ -283,7 +320,8 @@ fn regions(
 ) -> Arc<[Region]> {
     let is_open = |id: &RegionId| {
         let agreed = world.and_then(|world| world.regions.get(id));
-        agreed.is_none_or(|region| region.phase == Phase::Serving && !region.draining)
+        world.is_none_or(|world| !world.admitted.contains_key(id))
+            && agreed.is_none_or(|region| region.phase == Phase::Serving && !region.draining)
     };
     let others = neighbours.iter().map(|(id, Neighbour { name, .. })| {
         let met = known.get(id);

@@ -25,7 +25,7 @@ pub struct RemoteIdentity {
 #[derive(Default)]
 pub struct RemoteRoster {
     /// The other regions' names.
-    names: BTreeMap<RegionId, String>,
+    names: Mutex<BTreeMap<RegionId, String>>,
     known: Mutex<RosterState>,
     /// Bytes sent and received, by region.
     traffic: Mutex<BTreeMap<RegionId, Traffic>>,
@@ -80,7 +80,7 @@ pub enum UnknownRemote {
     /// The configuration of this node does not list the caller's region.
     #[error(
         "the caller belongs to region {}:{name}, which is not in this node's `world.regions`: correct the \
-         configuration of the caller or of this node", id.0
+         configuration of the caller or of this node, or admit a new region with `sojourn region add`", id.0
     )]
     UnknownRegion {
         /// The number.
@@ -96,7 +96,12 @@ const NODES_BITS: u32 = 48;
 impl RemoteRoster {
     /// A roster for a world that has these other regions.
     pub fn new(names: BTreeMap<RegionId, String>) -> Self {
-        Self { names, ..Self::default() }
+        Self { names: names.into(), ..Self::default() }
+    }
+
+    /// Replaces the regions whose nodes may connect.
+    pub fn set_names(&self, names: BTreeMap<RegionId, String>) {
+        *self.names.lock() = names;
     }
 
     /// The number under which nodes of other regions address this node.
@@ -162,7 +167,7 @@ impl RemoteRoster {
             Some(through) => detours.insert(peer, through),
             None => detours.remove(&peer),
         };
-        let name = |region| self.names.get(&region).cloned();
+        let name = |region| self.names.lock().get(&region).cloned();
         match (had_any, has_any(&detours)) {
             (false, true) => tracing::warn!(
                 region = name(region),
@@ -200,7 +205,7 @@ impl RemoteRoster {
         if caller.region == this.region || caller.region_name == this.region_name {
             return Err(UnknownRemote::SameRegion { id, name });
         }
-        if self.names.get(&id) != Some(&name) {
+        if self.names.lock().get(&id) != Some(&name) {
             return Err(UnknownRemote::UnknownRegion { id, name });
         }
         Ok(Self::number(id, NodeId(caller.node)))

@@ -1,6 +1,6 @@
 //! The commands of the control group and their answers.
 
-use super::{AreaRefusal, Cause, ControlState, FailoverMode, Report, Stage, Successors};
+use super::{Admitted, AreaRefusal, Cause, ControlState, FailoverMode, Report, Stage, Successors};
 use crate::{
     access::{User, UserRefusal},
     ids::{NamespaceId, NodeId, RegionId, Stamp},
@@ -177,6 +177,20 @@ pub enum ControlCommand {
     },
     /// Takes a region out of the world that is gone for good. Refused unless others act for it.
     Forget {
+        /// The region.
+        region: RegionId,
+        /// The proposer's wall clock.
+        at: Stamp,
+    },
+    /// Lets a region connect and join that the other nodes' configuration does not list.
+    Admit {
+        /// Its number.
+        region: RegionId,
+        /// Its name and addresses.
+        admitted: Admitted,
+    },
+    /// Removes a region that is failed over and has reconciled its writes.
+    Retire {
         /// The region.
         region: RegionId,
         /// The proposer's wall clock.
@@ -434,8 +448,8 @@ pub enum ControlRefusal {
     NotReconciled(RegionId),
     /// Only a region for which others act can be forgotten.
     #[error(
-        "region {} has not been failed over: it is still the primary for its sessions, or no region is yet. If it is \
-         permanently lost, first run `sojourn region failover {} --force`", .0.0, .0.0
+        "region {} has not been failed over, or has returned since. If it is running, use `sojourn region retire {}`. If \
+         it is permanently lost, first run `sojourn region failover {} --force`", .0.0, .0.0, .0.0
     )]
     NotGone(RegionId),
     /// The region was forgotten.
@@ -456,4 +470,26 @@ pub enum ControlRefusal {
     /// Something that concerns areas.
     #[error(transparent)]
     Area(#[from] AreaRefusal),
+}
+
+impl ControlRefusal {
+    /// The message with the region's name in place of its number, which is all that nodes send each other.
+    pub fn explain(&self, state: &ControlState) -> String {
+        let (Self::NotActing { home: id, .. }
+        | Self::Phase(id)
+        | Self::NotAutomatic(id)
+        | Self::MayStillWrite(id)
+        | Self::NotAble(id)
+        | Self::NotReconciled(id)
+        | Self::NotGone(id)
+        | Self::Forgotten(id)
+        | Self::HasAwaitedWrites(id)) = self
+        else {
+            return self.to_string();
+        };
+        let Some(region) = state.regions.get(id) else { return self.to_string() };
+        let name_after =
+            |text: String, word| text.replace(&format!("{word} {}", id.0), &format!("{word} {}", region.name));
+        ["region", "failover", "retire"].into_iter().fold(self.to_string(), name_after)
+    }
 }

@@ -249,7 +249,7 @@ impl Region {
         }
     }
 
-    fn leave_again(&mut self) {
+    pub(super) fn leave_again(&mut self) {
         if let Phase::Returning(successors) = &self.phase {
             self.phase = Phase::Open(successors.clone());
         }

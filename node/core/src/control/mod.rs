@@ -17,6 +17,7 @@ mod forget;
 mod founding;
 mod grantors;
 mod handover;
+mod lifecycle;
 mod namespaces;
 mod region;
 mod regions;
@@ -35,6 +36,7 @@ pub use failback::Failures;
 pub use forget::WayBack;
 pub use founding::Founding;
 pub use grantors::Grantors;
+pub use lifecycle::{Admitted, NotRetirable};
 pub use namespaces::WorldNamespace;
 pub use region::{Cause, FeedPosition, Gap, Handover, Phase, Region, Report};
 pub use sample_world::sample_world;
@@ -163,6 +165,8 @@ pub struct ControlState {
     pub residency: Residency,
     /// The nodes that grant leases.
     pub grantors: Grantors,
+    /// The regions that are being added.
+    pub admitted: BTreeMap<RegionId, Admitted>,
 }
 
 /// The region that orders writes, and its epoch.
@@ -205,6 +209,7 @@ impl Default for ControlState {
             users: Users::new(),
             residency: Residency::default(),
             grantors: Grantors::default(),
+            admitted: BTreeMap::new(),
         }
     }
 }
@@ -253,6 +258,8 @@ impl ControlState {
             ControlCommand::Handover { home, epoch, step } => self.step(home, epoch, step)?,
             ControlCommand::Outrun { region, tombstones, at } => self.outrun(region, tombstones, at)?,
             ControlCommand::Forget { region, at } => self.forget_region(region, at)?,
+            ControlCommand::Admit { region, admitted } => self.admit(region, admitted)?,
+            ControlCommand::Retire { region, at } => self.retire(region, at)?,
             ControlCommand::KeepTombstones { count_max } => self.failover.tombstones_max = Some(count_max),
             ControlCommand::SetFailback { is_automatic } => self.failover.automatic_failback = is_automatic,
             ControlCommand::PutUser { name, over, user } => access::put_user(&mut self.users, name, over, *user)?,

@@ -40,20 +40,26 @@ impl ControlState {
             self.refuse_forgotten(known.id)?;
             return Ok(ControlOutcome::Region(known.id));
         }
+        self.check_newcomer(id, &name)?;
+        let (epoch, lease_ms_max) = (self.draw()?, self.failover.granted_ms());
+        let region = Region { id, name, mark, entrances, place, voter, epoch, lease_ms_max, ..Region::default() };
+        self.admitted.retain(|other, admitted| *other != id && admitted.name != region.name);
+        self.regions.insert(id, region);
+        Ok(ControlOutcome::Region(id))
+    }
+
+    pub(super) fn check_newcomer(&self, id: RegionId, name: &str) -> Result<(), ControlRefusal> {
         if let Some(known) = self.regions.get(&id) {
             return Err(ControlRefusal::RegionNumberTaken { region: id, name: known.name.clone() });
         }
         let letters = name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-');
         if name.is_empty() || name.len() > NAME_BYTES_MAX || !letters {
-            return Err(ControlRefusal::BadRegionName(name));
+            return Err(ControlRefusal::BadRegionName(name.to_owned()));
         }
         if self.regions.values().any(|region| region.name == name) {
-            return Err(ControlRefusal::RegionNameTaken(name));
+            return Err(ControlRefusal::RegionNameTaken(name.to_owned()));
         }
-        let (epoch, lease_ms_max) = (self.draw()?, self.failover.granted_ms());
-        let region = Region { id, name, mark, entrances, place, voter, epoch, lease_ms_max, ..Region::default() };
-        self.regions.insert(id, region);
-        Ok(ControlOutcome::Region(id))
+        Ok(())
     }
 
     pub(super) fn amend(

@@ -68,6 +68,11 @@ pub struct KeyLeases {
 }
 
 impl KeyLeases {
+    /// Adds regions that have joined since the table was created. Another leader may have granted them leases.
+    pub fn add_regions(&mut self, regions: impl Iterator<Item = RegionId>) {
+        self.others.extend(regions.filter(|region| *region != self.here));
+    }
+
     /// The table of a shard in region `here`. Call [`Self::observe`] before each use.
     pub fn new(here: RegionId, others: BTreeSet<RegionId>, plants: PlantedBugs) -> Self {
         let (homes, inherited, granted, held, claims) = Default::default();

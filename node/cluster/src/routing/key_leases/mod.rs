@@ -63,7 +63,9 @@ impl SessionRouter {
         held: &Shard,
         work: impl FnOnce(&mut KeyLeases, &State, u64) -> T,
     ) -> Result<T, WriteError> {
+        let world = self.world.borrow().clone();
         let mut table = self.shard_leases(held).table.lock();
+        table.add_regions(world.iter().flat_map(|world| world.members()).map(|region| region.id));
         let term = held.group.leading_term().ok_or(WriteError::NotLeader)?;
         let sessions = held.group.machine();
         Ok(sessions.audit(|state| {
