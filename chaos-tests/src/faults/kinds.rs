@@ -24,10 +24,10 @@ const CUT_S: u64 = 12;
 /// Where a fault happens.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Place {
-    region: usize,
+    pub region: usize,
     /// Another region.
-    other: usize,
-    node: usize,
+    pub other: usize,
+    pub node: usize,
 }
 
 impl Place {
@@ -42,7 +42,7 @@ impl Place {
 }
 
 /// Brings a fault about and ends it, in steps that are noted under a name.
-type Happens = fn(&mut Stage, &'static str, Place) -> anyhow::Result<()>;
+pub(super) type Happens = fn(&mut Stage, &'static str, Place) -> anyhow::Result<()>;
 
 pub(super) const ALL: &[(&str, Happens)] = &[
     ("nothing", |stage, name, _| stage.step(name, |stage| stage.lasts(2))),
@@ -173,7 +173,7 @@ fn fail_over_and_back(stage: &mut Stage, name: &'static str, at: Place) -> anyho
 }
 
 /// Waits until a region is in one of these phases.
-fn reaches(stage: &Stage, at: Place, phases: &[&str]) -> anyhow::Result<()> {
+pub(super) fn reaches(stage: &Stage, at: Place, phases: &[&str]) -> anyhow::Result<()> {
     let regions = stage.world.regions();
     until_done("a handover to end", AGREED_MAX, || {
         std::thread::sleep(Duration::from_millis(250));
@@ -184,6 +184,6 @@ fn reaches(stage: &Stage, at: Place, phases: &[&str]) -> anyhow::Result<()> {
 }
 
 /// Asks until it is done: a move is refused while the one before has not ended.
-fn post(region: &Region, path: &str, body: &impl Serialize) -> anyhow::Result<()> {
+pub(super) fn post(region: &Region, path: &str, body: &impl Serialize) -> anyhow::Result<()> {
     admin::insist(region.first().http, path, body)
 }

@@ -6,6 +6,7 @@
 
 mod copies;
 mod kinds;
+mod region_faults;
 mod report;
 mod small_disk;
 
@@ -16,6 +17,7 @@ use copies::Copies;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
 use report::Report;
 use small_disk::SmallDisk;
+use sojourn_core::lease::LEASE_MS_DEFAULT;
 use sojourn_test_kit::{
     cluster::{Cluster, Node, Region, Spec, sojourn_binary},
     released,
@@ -63,6 +65,9 @@ struct Stage {
     /// That of the last node of the last region.
     small_disk: Option<SmallDisk>,
     report: Report,
+    /// Between regions, one way.
+    delay: Duration,
+    has_failed_back: bool,
 }
 
 /// Runs it and prints the table.
@@ -80,15 +85,16 @@ pub fn run(args: &FaultsArgs) -> anyhow::Result<()> {
         tell("SOJOURN_RELEASED is not set: nodes are restarted instead of upgraded");
     }
     let region = Spec { program, nodes: NODES, ..Spec::default() };
-    let world = Cluster::start(&region.in_three_regions(Duration::from_millis(args.delay_ms)))?;
-    let mut stage = Stage::set(world, small_disk)?;
+    let delay = Duration::from_millis(args.delay_ms);
+    let world = Cluster::start(&region.in_three_regions(delay))?;
+    let mut stage = Stage::set(world, small_disk, delay)?;
     let played = stage.restart_all(is_upgrade).and_then(|()| stage.play(args)).and_then(|()| stage.look_at_all());
     writeln!(stdout(), "{}", stage.report)?;
     played.and_then(|()| stage.report.check()).inspect_err(|_| tell(&stage.world.tails()))
 }
 
 impl Stage {
-    fn set(world: Cluster, small_disk: Option<SmallDisk>) -> anyhow::Result<Self> {
+    fn set(world: Cluster, small_disk: Option<SmallDisk>, delay: Duration) -> anyhow::Result<Self> {
         let asked = |region: usize| &world.regions()[region % REGIONS].nodes()[..ASKED];
         let routes = (0..REGIONS).flat_map(|home| [[asked(home), asked(home)], [asked(home), asked(home + 1)]]);
         let options =
@@ -99,7 +105,7 @@ impl Stage {
         };
         let visitors = routes.zip((0..).step_by(USERS)).map(visit).collect::<anyhow::Result<_>>()?;
         let copies = Copies::watch(&(0..REGIONS).map(asked).collect::<Vec<_>>());
-        Ok(Self { visitors, copies, world, small_disk, report: Report::default() })
+        Ok(Self { visitors, copies, world, small_disk, report: Report::default(), delay, has_failed_back: false })
     }
 
     /// Restarts each node with this build.
@@ -124,7 +130,10 @@ impl Stage {
         }
         self.step("the upgrade is finalized", |stage| {
             let regions = stage.world.regions();
-            regions.iter().try_for_each(|region| finalize(regions[0].nodes(), region.nodes()))
+            regions.iter().try_for_each(|region| finalize(regions[0].nodes(), region.nodes()))?;
+            // The defaults of a new cluster.
+            let policy = serde_json::json!({ "lease_ms": LEASE_MS_DEFAULT, "failback": "automatic" });
+            kinds::post(&regions[0], "/v1/regions/policy", &policy)
         })
     }
 
@@ -132,7 +141,8 @@ impl Stage {
         let (seed, began) = (args.seed.unwrap_or_else(|| rand::rng().random_range(0..1_000_000)), Instant::now());
         tell(&format!("seed {seed}"));
         let mut random = StdRng::seed_from_u64(seed);
-        let mut faults: Vec<_> = kinds::ALL.iter().filter(|(name, _)| name.contains(&args.only)).collect();
+        let mut faults: Vec<_> =
+            kinds::ALL.iter().chain(region_faults::ALL).filter(|(name, _)| name.contains(&args.only)).collect();
         loop {
             for (name, happens) in &faults {
                 let place = kinds::Place::draw(&mut random);
