@@ -137,7 +137,7 @@ impl Plan {
             losses: 3,
             region_losses: 20,
             losses_by_hand: false,
-            lease: Duration::from_secs(10),
+            lease: Duration::from_millis(sojourn_core::lease::LEASE_MS_DEFAULT),
             takeover_max: Duration::from_secs(60),
             revocations: 500,
             destroys: 10_000,
@@ -190,6 +190,12 @@ impl Plan {
     pub(super) fn start(&self, settings: Vec<(&'static str, String)>) -> anyhow::Result<Cluster> {
         let region = Spec { nodes: self.nodes, place: self.place.clone(), settings, ..Spec::default() };
         let world = Cluster::start(&region.in_three_regions(self.delay))?;
+        // The scenarios examine a region between its return and its failback.
+        sojourn_test_kit::client::admin::insist(
+            world.first().http,
+            "/v1/regions/policy",
+            &serde_json::json!({ "failback": "operator" }),
+        )?;
         self.wait_settled(world.regions())?;
         Ok(world)
     }

@@ -135,7 +135,7 @@ fn usual_number(name: &str) -> Option<RegionId> {
 ///
 /// # Errors
 /// What to write instead.
-pub(super) fn regions(text: &str) -> Result<BTreeMap<RegionId, Neighbour>, String> {
+pub(crate) fn regions(text: &str) -> Result<BTreeMap<RegionId, Neighbour>, String> {
     let mut regions: BTreeMap<RegionId, Neighbour> = BTreeMap::new();
     for one in text.split(',').map(str::trim).filter(|one| !one.is_empty()) {
         let (id, neighbour) = region(one).ok_or_else(|| {
@@ -319,7 +319,7 @@ mod tests {
             let config = with(&[&[regions, SECRET, WORLD], more].concat()).expect("a good configuration");
             (config.other_regions.failover, config.other_regions.lease_ms)
         };
-        assert_eq!(decided(three, &[]), (FailoverMode::Automatic, 10_000));
+        assert_eq!(decided(three, &[]), (FailoverMode::Automatic, 3_000));
         assert_eq!(decided(REGIONS, &[("world.lease", "2s")]), (FailoverMode::Operator, 2_000));
         assert_eq!(decided(three, &[("world.failover", "operator")]).0, FailoverMode::Operator);
     }

@@ -5,10 +5,11 @@ use crate::{wire_enum, wire_struct};
 use sojourn_core::{
     RegionId, Slot,
     control::{
-        Acting, AreaRefusal, Cause, Compliance, ControlCommand, ControlOutcome, ControlRefusal, ControlState,
-        FailoverMode, FailoverPolicy, FeedPosition, Gap, Grant, Handover, Phase, Region, Routing, Stage, Step,
-        Successors, WayBack, WorldNamespace,
+        Acting, Admitted, AreaRefusal, Cause, Compliance, ControlCommand, ControlOutcome, ControlRefusal, ControlState,
+        FailoverMode, FailoverPolicy, Failures, FeedPosition, Gap, Grant, Grantors, Handover, Phase, Region, Routing,
+        Stage, Step, Successors, WayBack, WorldNamespace,
     },
+    lease::{GrantReport, LeaseRequest},
     reconciliation::Tally,
     residency::Residency,
     routing::Coordinates,
@@ -72,10 +73,12 @@ wire_struct!(Region {
     @7 clients,
     @11 compliance,
     @12 nominees,
+    @13 failures,
 });
+wire_struct!(Failures { is_automatic, count, last });
 wire_enum!(WayBack { 0 => Merge, 1 => Copy { tombstones, since }, 2 => Copying, 3 => Never { since } });
 wire_enum!(FailoverMode { 0 => Automatic, 1 => Operator });
-wire_struct!(FailoverPolicy { mode, mode_version, lease_ms, @4 tombstones_max });
+wire_struct!(FailoverPolicy { mode, mode_version, lease_ms, @4 tombstones_max, @13 automatic_failback });
 wire_struct!(Routing { version, countries, fallback });
 wire_struct!(Residency { version, tightened, areas, staying, pseudonymous, key }, may_be_left_out: |residency| *residency == Residency::default());
 wire_struct!(Compliance { sorted, erased });
@@ -102,7 +105,13 @@ wire_struct!(ControlState {
     routing,
     @6 users,
     @11 residency,
+    @13 grantors,
+    @13 admitted,
 });
+wire_struct!(Admitted { name, entrances });
+wire_struct!(Grantors { nodes, since, unsealed, has_older_leases }, may_be_left_out: |grantors| grantors.nodes.is_empty());
+wire_struct!(LeaseRequest { node, seen, homes, is_healthy });
+wire_struct!(GrantReport { uptime_ms, quiet_ms });
 wire_struct!(Acting { region, epoch });
 wire_enum!(Grant { 0 => Lease { ms }, 1 => NoneNeeded });
 
@@ -131,6 +140,12 @@ wire_enum!(ControlCommand {
     @11 22 => SetAreas { areas, key, leaves_area },
     @11 23 => Comply { region, version, stage },
     @12 24 => Nominate { region, nominees },
+    @13 80 => SetGrantors { nodes },
+    @13 81 => SealGrantors { since },
+    @13 82 => ExpireLeases { since, waited_ms },
+    @13 83 => SetFailback { is_automatic },
+    @13 84 => Admit { region, admitted },
+    @13 85 => Retire { region, at },
 });
 
 wire_enum!(Step {

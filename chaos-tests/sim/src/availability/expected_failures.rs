@@ -3,7 +3,7 @@
 //! Each is as narrow as its cause allows, so that it hides no other fault. The first that matches counts.
 
 use super::{
-    contract::{CATCH_UP, FAILBACK, judge_with_extra},
+    contract::judge_with_extra,
     finding::Symptom::{self, *},
     request::{Exposure::*, Home, Operation, Request},
     scenario::{Fault, Scenario, seconds},
@@ -42,40 +42,14 @@ impl Context<'_> {
         judge_with_extra(self.scenario, request, round_trips).is_none()
     }
 
-    /// Whether a failover may still be in progress, at the speed that it has with the default lease.
+    /// Whether a failover may still be in progress, or its successor waits for inherited key leases.
     fn is_failing_over(&self) -> bool {
-        self.loses_region() && self.began_within(if self.has(Fault::NoQuorum) { 24 } else { 20 })
+        self.scenario.fault.failover_within().is_some_and(|within| self.began_within(within.as_secs() + 4))
     }
 }
 
 pub const ALL: &[ExpectedFailure] = &[
-    ExpectedFailure {
-        name: "one-node-stops-all-regions",
-        fault: Fault::NodeKilled,
-        matches: |run, symptom| {
-            let Scenario { fault, victim, control_leader, .. } = run.scenario;
-            let is_electing = fault.is_of_one_node() && victim == control_leader;
-            is_electing && run.began_within(30) && is_of_expired_lease(run, symptom)
-        },
-    },
-    // The control group's timeouts follow the round trip too slowly, so it has no leader and all leases end.
-    ExpectedFailure {
-        name: "delay-jump-stops-all-regions",
-        fault: Fault::DelayJump,
-        matches: |run, symptom| run.has(Fault::DelayJump) && is_of_expired_lease(run, symptom),
-    },
-    // A probe that is late makes its link count as cut, and frames wait for the search for a relay.
-    ExpectedFailure {
-        name: "delay-jump-looks-like-a-partition",
-        fault: Fault::DelayJump,
-        matches: |run, symptom| {
-            let Unserved(request, _) = symptom else { return false };
-            run.has(Fault::DelayJump)
-                && run.began_within(5)
-                && run.is_late_by(request, request.round_trips(run.scenario).max(1))
-        },
-    },
-    // Callers wait 2 s for it, until they have learned of the new leaders.
+    // Nodes of its own region wait 2 s for it, also with requests that they forward for other regions.
     ExpectedFailure {
         name: "frozen-node-is-waited-for",
         fault: Fault::NodeFrozen,
@@ -117,65 +91,11 @@ pub const ALL: &[ExpectedFailure] = &[
         matches: |run, symptom| matches!(symptom, Unserved(_, Coordinating)) && run.is_failing_over(),
     },
     ExpectedFailure {
-        name: "election-outlasts-short-leases",
-        fault: Fault::ShorterLease,
-        matches: |run, symptom| {
-            let is_electing = run.scenario.victim.region == run.scenario.control_leader.region && run.began_within(10);
-            run.has(Fault::ShorterLease) && is_electing && is_of_expired_lease(run, symptom)
-        },
-    },
-    ExpectedFailure {
         name: "shared-connection-stalls",
         fault: Fault::RegionFrozen,
         matches: |run, symptom| matches!(symptom, BlockedConnection) && (run.is_failing_over() || run.began_within(8)),
     },
-    ExpectedFailure {
-        name: "flapping-region-is-not-failed-over",
-        fault: Fault::Flapping,
-        matches: |run, symptom| run.has(Fault::Flapping) && is_of_missing_failover(symptom),
-    },
-    ExpectedFailure {
-        name: "stalled-region-is-not-failed-over",
-        fault: Fault::StalledDisks,
-        matches: |run, symptom| run.has(Fault::StalledDisks) && is_of_missing_failover(symptom),
-    },
-    ExpectedFailure {
-        name: "shorter-lease-has-no-effect",
-        fault: Fault::ShorterLease,
-        matches: |_, symptom| matches!(symptom, LeaseOverrun),
-    },
-    ExpectedFailure {
-        name: "returning-region-dies-unnoticed",
-        fault: Fault::SecondDeath,
-        matches: |run, symptom| {
-            let is_move = matches!(symptom, Unserved(request, Coordinating) if request.operation == Operation::Move);
-            run.has(Fault::SecondDeath) && (is_move || matches!(symptom, WrongStatus("returning")))
-        },
-    },
-    ExpectedFailure {
-        name: "returned-region-stays-slow",
-        fault: Fault::RegionReturns,
-        matches: |run, symptom| {
-            let is_due =
-                run.scenario.outage_before(run.now).is_some_and(|outage| run.now > outage.end + CATCH_UP + FAILBACK);
-            is_due && matches!(symptom, Unserved(request, Inside | Dependent) if request.error.is_none())
-        },
-    },
 ];
-
-fn is_of_expired_lease(run: &Context<'_>, symptom: Symptom<'_>) -> bool {
-    let Unserved(request, _) = symptom else { return false };
-    match (request.operation, request.home) {
-        // An operator's move waits for the lease.
-        (Operation::Move, Home::In(_)) => true,
-        // A region without a lease does not vouch for its stream, so replicas grow too old to answer.
-        _ => request.failed_with("no primary") || request.may_use_replicas(run.scenario) && run.is_late_by(request, 1),
-    }
-}
-
-fn is_of_missing_failover(symptom: Symptom<'_>) -> bool {
-    matches!(symptom, Unserved(_, Dependent | Coordinating) | BlockedConnection | WrongStatus("serving"))
-}
 
 /// The name of the expected failure that explains a symptom at `now`.
 pub fn find(scenario: &Scenario, now: Duration, symptom: Symptom<'_>) -> Option<&'static str> {

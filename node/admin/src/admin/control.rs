@@ -74,7 +74,7 @@ pub async fn fail_over(node: Node, Body(FailOver { region, force }): Body<FailOv
         let view = control.view().await;
         check_heirs(&FailOverPlan::of(&state, lost, view.here, view.figures.as_ref(), None))?;
     }
-    control.fail_over(lost, force, node.backend.now_ms()).await?;
+    control.fail_over(lost, force, node.backend.now_ms()).await.map_err(|error| explained(error, &state))?;
     control.wait_applied(state.version + 1).await;
     Ok(DONE)
 }
@@ -111,7 +111,15 @@ pub async fn fail_back(
         Err(NotAgreed::Lagging) if !if_caught_up => control.fail_back(id, true).await,
         agreed => agreed,
     };
-    agreed.map_err(|refused| cannot_take_over(&node, &region).unwrap_or_else(|| refused.into()))?;
+    if let Err(error) = agreed {
+        // An automatic failback may have come first.
+        control.wait_applied(state.version + 1).await;
+        let (_, now) = world(&node)?;
+        if matches!(error, NotAgreed::Refused(_)) && now.is_failed_back(named(&now, &region)?) {
+            return Ok(DONE);
+        }
+        return Err(cannot_take_over(&node, &region).unwrap_or_else(|| explained(error, &now)));
+    }
     control.wait_applied(state.version + 1).await;
     Ok(DONE)
 }
@@ -139,13 +147,20 @@ fn cannot_take_over(node: &Node, region: &str) -> Option<HttpError> {
 
 pub async fn drain(node: Node, Body(DrainRegion { region, draining }): Body<DrainRegion>) -> Answer<Done> {
     tracing::info!(target: "audit", region, draining, "setting region drain state");
+    if draining {
+        check_drainable(&node)?;
+    }
+    agree(&node, &region, |region| ControlCommand::Drain { region, draining }).await
+}
+
+pub(super) fn check_drainable(node: &Node) -> Result<(), HttpError> {
     let local = node.backend.region();
     let migrates = |it: &&Namespace| it.policy.moving.migration.as_ref().is_some_and(Migration::has_several_stores);
-    if let Some(Namespace { name, .. }) = local.namespaces.values().find(migrates).filter(|_| draining) {
+    if let Some(Namespace { name, .. }) = local.namespaces.values().find(migrates) {
         let error = format!("namespace {name} is being migrated from several stores, so sessions cannot be rehomed");
         return Err(HttpError::new(StatusCode::CONFLICT, &error, "finish that migration first"));
     }
-    agree(&node, &region, |region| ControlCommand::Drain { region, draining }).await
+    Ok(())
 }
 
 pub async fn plan_drain(node: Node, Body(RegionName { region }): Body<RegionName>) -> Answer<Draining> {
@@ -161,26 +176,43 @@ pub async fn forget(node: Node, Body(RegionName { region }): Body<RegionName>) -
 }
 
 pub async fn set_policy(node: Node, Body(body): Body<LossPolicy>) -> Answer<Done> {
-    let LossPolicy { failover, lease_ms, tombstones_max } = body;
-    tracing::info!(target: "audit", failover, lease_ms, tombstones_max, "changing failover policy");
+    let LossPolicy { failover, failback, lease_ms, tombstones_max } = body;
+    tracing::info!(target: "audit", failover, failback, lease_ms, tombstones_max, "changing failover policy");
     let (control, state) = world(&node)?;
-    let mode = match failover.as_deref() {
-        None => state.failover.mode,
-        Some("automatic") => FailoverMode::Automatic,
-        Some("operator") => FailoverMode::Operator,
-        Some(other) => {
-            let error = format!("invalid failover mode {other:?}");
-            return Err(HttpError::new(StatusCode::BAD_REQUEST, &error, "use automatic or operator"));
-        }
-    };
+    let (mode, failback) = (parse_mode("failover", failover)?, parse_mode("failback", failback)?);
+    if let Some(failback) = failback {
+        require_format_13(&node)?;
+        let is_automatic = failback == FailoverMode::Automatic;
+        let _done = propose(control, &state, ControlCommand::SetFailback { is_automatic }).await?;
+    }
     if let Some(count_max) = tombstones_max {
-        let done = propose(control, &state, ControlCommand::KeepTombstones { count_max }).await?;
-        if failover.is_none() && lease_ms.is_none() {
-            return Ok(done);
+        let _done = propose(control, &state, ControlCommand::KeepTombstones { count_max }).await?;
+    }
+    if mode.is_none() && lease_ms.is_none() {
+        return Ok(DONE);
+    }
+    let (mode, lease_ms) = (mode.unwrap_or(state.failover.mode), lease_ms.unwrap_or(state.failover.lease_ms));
+    propose(control, &state, ControlCommand::SetFailover { mode, lease_ms }).await
+}
+
+fn parse_mode(setting: &str, text: Option<String>) -> Result<Option<FailoverMode>, HttpError> {
+    match text.as_deref() {
+        None => Ok(None),
+        Some("automatic") => Ok(Some(FailoverMode::Automatic)),
+        Some("operator") => Ok(Some(FailoverMode::Operator)),
+        Some(other) => {
+            let error = format!("invalid {setting} mode {other:?}");
+            Err(HttpError::new(StatusCode::BAD_REQUEST, &error, "use automatic or operator"))
         }
     }
-    let lease_ms = lease_ms.unwrap_or(state.failover.lease_ms);
-    propose(control, &state, ControlCommand::SetFailover { mode, lease_ms }).await
+}
+
+pub(super) fn require_format_13(node: &Node) -> Result<(), HttpError> {
+    if node.admin.host.written().now() >= 13 {
+        return Ok(());
+    }
+    let fix = "upgrade all nodes to this version, then run `sojourn cluster upgrade finalize`";
+    Err(HttpError::new(StatusCode::CONFLICT, "this operation requires data format 13", fix))
 }
 
 /// Explains which region would become the home region for a client's address.
@@ -206,7 +238,7 @@ pub(super) fn named<'a>(state: &'a ControlState, name: &str) -> Result<&'a Regio
 }
 
 pub(super) async fn propose(control: &Control, known: &ControlState, command: ControlCommand) -> Answer<Done> {
-    control.propose(command).await?;
+    control.propose(command).await.map_err(|error| explained(error, known))?;
     // So that the operator's next request to this node already sees the change.
     control.wait_applied(known.version + 1).await;
     Ok(DONE)
@@ -221,6 +253,14 @@ pub(super) fn world(node: &Node) -> Result<(&Control, Arc<ControlState>), HttpEr
     Ok((control, state))
 }
 
+/// The error with regions by their names.
+pub(super) fn explained(error: NotAgreed, state: &ControlState) -> HttpError {
+    match error {
+        NotAgreed::Refused(refusal) => HttpError::new(StatusCode::CONFLICT, &refusal.explain(state), ""),
+        other => other.into(),
+    }
+}
+
 impl From<NotAgreed> for HttpError {
     fn from(error: NotAgreed) -> Self {
         let (status, mend) = match &error {
@@ -233,6 +273,7 @@ impl From<NotAgreed> for HttpError {
             NotAgreed::Lagging => {
                 (StatusCode::CONFLICT, "wait, or accept the interruption with `sojourn region failback NAME --force`")
             }
+            NotAgreed::Unreachable => (StatusCode::CONFLICT, "start its nodes or repair the network, then try again"),
             NotAgreed::HasQuorum => (StatusCode::SERVICE_UNAVAILABLE, "try again in a moment"),
             NotAgreed::NotFounded => {
                 (StatusCode::SERVICE_UNAVAILABLE, "run `sojourn region status` to see which regions are missing")

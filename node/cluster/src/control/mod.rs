@@ -3,7 +3,8 @@
 //! Each region names one of its nodes as its delegate, in its own log. When all regions have met and none knows of a
 //! world, the delegate of the region with the lowest number founds the group with the delegates of all others (`voter`).
 //! A region that comes later joins it. Each region then nominates up to three nodes, which keep a replica and vote. The
-//! group's leader grants leases and plans failovers (`leader`). Every other node asks its region's replicas for new
+//! voters grant leases (`leases`, `grantors`), and the leader plans failovers (`leader`, `fencing`).
+//! Every other node asks its region's replicas for new
 //! states, or those of another region if necessary (`client`), and keeps the latest one on its disk (`cached_state`).
 //!
 //! Timeouts follow the distances between the regions (`distances`). If too many regions are lost to agree on anything,
@@ -13,8 +14,11 @@ pub(crate) mod cached_state;
 pub(crate) mod client;
 pub(crate) mod distances;
 mod failback;
+mod fencing;
 mod founding_anew;
+mod grantors;
 pub(crate) mod leader;
+mod leases;
 mod member;
 pub(crate) mod namespaces;
 pub(crate) mod not_agreed;
@@ -46,6 +50,9 @@ use crate::{
 use cached_state::MetadataCache;
 use client::MetadataWatch;
 use distances::LatencyProbe;
+use failback::AutomaticFailback;
+use fencing::LeaderEviction;
+use grantors::{GrantorChange, GrantorSync};
 use leader::ControlLeader;
 use member::ControlMember;
 use sojourn_consensus::raft::RaftServer;
@@ -105,14 +112,34 @@ impl Control {
         self
     }
 
-    /// Starts taking part in the control group of `world`, once the region is founded.
-    pub(crate) async fn start(&self, world: u128, metadata: &Metadata) {
+    /// Loads the cached metadata of `world`. It may have regions that the configuration lacks, so no request is routed before this.
+    pub(crate) async fn recall(&self, world: u128) {
         let member = &self.member;
         let (env, file) = (member.host.env(), member.storage.control_file());
         if let Some(state) = cached_state::recall(env, file.clone(), world).await {
             member.known.note_saved(state.version);
             member.known.learn(state, member.mark());
         }
+        if let Some(state) = self.watch().borrow().clone() {
+            member.directory.update_control_state(state);
+        }
+    }
+
+    /// Why clients should not be sent to this region, if the cluster exists and the region is not part of it.
+    pub fn exclusion(&self) -> Option<&'static str> {
+        let ControlMember { directory, here, .. } = &*self.member;
+        let Some(state) = self.watch().borrow().clone() else {
+            let exists =
+                directory.others().into_iter().any(|other| directory.location(other).is_some_and(|it| it.control > 0));
+            return exists
+                .then_some("this region has not joined the cluster: if it is new, admit it with `sojourn region add`");
+        };
+        state.regions.get(here)?.is_forgotten().then_some("this region was removed from the cluster: stop its nodes")
+    }
+
+    /// Starts taking part in the control group, after [`Self::recall`].
+    pub(crate) fn start(&self, metadata: &Metadata) {
+        let member = &self.member;
         let controllers = &member.controllers;
         controllers.spawn(MetadataCache { member: member.clone(), kept: member.known.version() });
         let plane: Weak<ControlMember> = Arc::downgrade(member);
@@ -120,6 +147,10 @@ impl Control {
         controllers.spawn(ControlReplica::new(member.clone()));
         controllers.spawn(MetadataWatch::new(member.clone()));
         controllers.spawn(ControlLeader::new(member.clone()));
+        controllers.spawn(GrantorSync(member.clone()));
+        controllers.spawn(GrantorChange(member.clone()));
+        controllers.spawn(LeaderEviction(member.clone()));
+        controllers.spawn(AutomaticFailback(member.clone()));
         controllers.spawn(LatencyProbe { member: member.clone() });
     }
 
@@ -175,7 +206,7 @@ impl Control {
     /// to catch up with its acting primaries.
     ///
     /// # Errors
-    /// [`NotAgreed::Lagging`], or as [`Control::propose`].
+    /// [`NotAgreed::Lagging`], [`NotAgreed::Unreachable`], or as [`Control::propose`].
     pub async fn fail_back(&self, region: RegionId, force: bool) -> Result<ControlOutcome, NotAgreed> {
         if !force {
             self.member.until_caught_up(region).await?;

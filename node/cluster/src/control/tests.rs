@@ -1,7 +1,12 @@
 //! Worlds of three regions in one process and in virtual time. They meet, agree, and lose contact with each other or
-//! some of their nodes.
+//! some of their nodes. These nodes run only the control group, so its leader grants the leases, as in format 12. Those of
+//! `complete` run everything.
 
+mod complete;
 mod distances;
+mod drain;
+mod failback;
+mod failover;
 mod founding_anew;
 
 use super::{Answer, Question, *};
@@ -103,7 +108,12 @@ impl World {
         }
         let rpc = rpc(&self.wan, abroad(number));
         let directory = self.directory(number);
-        let founding = ControlOptions { failover: self.failover, lease_ms: LEASE_MS, consistency: Default::default() };
+        let founding = ControlOptions {
+            failover: self.failover,
+            lease_ms: LEASE_MS,
+            automatic_failback: false,
+            consistency: Default::default(),
+        };
         let (host, controllers) = (node.host.clone(), node.controllers.group());
         let peers = Peers { rpc: rpc.clone(), written: host.written().clone() };
         let control = Control::new(
@@ -119,7 +129,8 @@ impl World {
         let (founded, starting) = (node.clone(), control.clone());
         drop(spawn(async move {
             let world = founded.host.founded().await;
-            starting.start(world, &founded.metadata).await;
+            starting.recall(world).await;
+            starting.start(&founded.metadata);
         }));
         self.running.insert(number, Running { node, control });
     }

@@ -12,9 +12,12 @@ mod areas;
 mod clears;
 mod command;
 mod distance;
+mod failback;
 mod forget;
 mod founding;
+mod grantors;
 mod handover;
+mod lifecycle;
 mod namespaces;
 mod region;
 mod regions;
@@ -29,8 +32,11 @@ mod voters;
 pub use areas::{AreaRefusal, Compliance, Stage};
 pub use command::{ControlCommand, ControlOutcome, ControlRefusal, Step};
 pub use distance::{GroupTiming, RoundTrips};
+pub use failback::Failures;
 pub use forget::WayBack;
 pub use founding::Founding;
+pub use grantors::Grantors;
+pub use lifecycle::{Admitted, NotRetirable};
 pub use namespaces::WorldNamespace;
 pub use region::{Cause, FeedPosition, Gap, Handover, Phase, Region, Report};
 pub use sample_world::sample_world;
@@ -40,7 +46,6 @@ pub use voters::{Candidates, NOMINEES_MAX, choose_nominees, plan_membership};
 use crate::{
     access::{self, Users},
     ids::{NamespaceId, RegionId, Slot},
-    lease::LEASE_MS_DEFAULT,
     policy::{Namespace, default_namespace},
     residency::Residency,
 };
@@ -85,6 +90,8 @@ pub struct FailoverPolicy {
     /// How many tombstones a region keeps for one that is away and for which others act; `None` for
     /// [`TOMBSTONES_MAX_DEFAULT`].
     pub tombstones_max: Option<u64>,
+    /// Whether an automatic failover is undone automatically.
+    pub automatic_failback: bool,
 }
 
 /// How many tombstones a region keeps by default for one that is away. Each node of the region needs 13 MiB for them.
@@ -95,7 +102,14 @@ pub const TOMBSTONES_MAX_DEFAULT: u64 = 50_000;
 
 impl Default for FailoverPolicy {
     fn default() -> Self {
-        Self { mode: FailoverMode::Operator, mode_version: 0, lease_ms: LEASE_MS_DEFAULT, tombstones_max: None }
+        // Every log is replayed from this state, so it does not follow the defaults of new clusters.
+        Self {
+            mode: FailoverMode::Operator,
+            mode_version: 0,
+            lease_ms: 10_000,
+            tombstones_max: None,
+            automatic_failback: false,
+        }
     }
 }
 
@@ -149,6 +163,10 @@ pub struct ControlState {
     pub users: Users,
     /// Where sessions may be held.
     pub residency: Residency,
+    /// The nodes that grant leases.
+    pub grantors: Grantors,
+    /// The regions that are being added.
+    pub admitted: BTreeMap<RegionId, Admitted>,
 }
 
 /// The region that orders writes, and its epoch.
@@ -190,6 +208,8 @@ impl Default for ControlState {
             routing: Routing::default(),
             users: Users::new(),
             residency: Residency::default(),
+            grantors: Grantors::default(),
+            admitted: BTreeMap::new(),
         }
     }
 }
@@ -238,11 +258,17 @@ impl ControlState {
             ControlCommand::Handover { home, epoch, step } => self.step(home, epoch, step)?,
             ControlCommand::Outrun { region, tombstones, at } => self.outrun(region, tombstones, at)?,
             ControlCommand::Forget { region, at } => self.forget_region(region, at)?,
+            ControlCommand::Admit { region, admitted } => self.admit(region, admitted)?,
+            ControlCommand::Retire { region, at } => self.retire(region, at)?,
             ControlCommand::KeepTombstones { count_max } => self.failover.tombstones_max = Some(count_max),
+            ControlCommand::SetFailback { is_automatic } => self.failover.automatic_failback = is_automatic,
             ControlCommand::PutUser { name, over, user } => access::put_user(&mut self.users, name, over, *user)?,
             ControlCommand::DropUser { name } => access::drop_user(&mut self.users, &name)?,
             ControlCommand::SetAreas { areas, key, leaves_area } => self.set_areas(areas, key, leaves_area)?,
             ControlCommand::Comply { region, version, stage } => self.comply(region, version, stage)?,
+            ControlCommand::SetGrantors { nodes } => self.set_grantors(nodes)?,
+            ControlCommand::SealGrantors { since } => self.seal_grantors(since)?,
+            ControlCommand::ExpireLeases { since, waited_ms } => self.expire_leases(since, waited_ms)?,
             ControlCommand::GoOnFrom { state } => self.go_on_from(*state)?,
         }
         Ok(ControlOutcome::Done)
@@ -270,6 +296,8 @@ impl ControlState {
             return Err(ControlRefusal::NotActing { home, epoch: region.epoch });
         }
         Ok(match self.failover.mode {
+            // The answer still confirms the caller's state.
+            FailoverMode::Automatic if self.has_grantors() => Grant::Lease { ms: 0 },
             FailoverMode::Automatic => Grant::Lease { ms: self.failover.lease_ms },
             FailoverMode::Operator => Grant::NoneNeeded,
         })
@@ -277,7 +305,13 @@ impl ControlState {
 
     /// Whether a handover is in progress in which `region` has not reported. It gets no lease until that ends.
     pub fn is_awaited(&self, region: RegionId) -> bool {
-        self.regions.values().any(|home| home.awaits(region))
+        // Once both sides of a failback have reported, it needs no other report, and its catch-up may outlast a lease.
+        let needs_no_more = |home: &Region| {
+            let Phase::CatchingUp { handover, .. } = &home.phase else { return false };
+            let mut sides = handover.holders.iter().chain([&home.id]);
+            handover.cause == Cause::Failback && sides.all(|side| handover.reports.contains_key(side))
+        };
+        self.regions.values().any(|home| home.awaits(region) && !needs_no_more(home))
     }
 
     /// Whether `region` acknowledges writes only under leases, in all of its shards.

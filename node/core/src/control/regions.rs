@@ -40,20 +40,26 @@ impl ControlState {
             self.refuse_forgotten(known.id)?;
             return Ok(ControlOutcome::Region(known.id));
         }
+        self.check_newcomer(id, &name)?;
+        let (epoch, lease_ms_max) = (self.draw()?, self.failover.granted_ms());
+        let region = Region { id, name, mark, entrances, place, voter, epoch, lease_ms_max, ..Region::default() };
+        self.admitted.retain(|other, admitted| *other != id && admitted.name != region.name);
+        self.regions.insert(id, region);
+        Ok(ControlOutcome::Region(id))
+    }
+
+    pub(super) fn check_newcomer(&self, id: RegionId, name: &str) -> Result<(), ControlRefusal> {
         if let Some(known) = self.regions.get(&id) {
             return Err(ControlRefusal::RegionNumberTaken { region: id, name: known.name.clone() });
         }
         let letters = name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-');
         if name.is_empty() || name.len() > NAME_BYTES_MAX || !letters {
-            return Err(ControlRefusal::BadRegionName(name));
+            return Err(ControlRefusal::BadRegionName(name.to_owned()));
         }
         if self.regions.values().any(|region| region.name == name) {
-            return Err(ControlRefusal::RegionNameTaken(name));
+            return Err(ControlRefusal::RegionNameTaken(name.to_owned()));
         }
-        let (epoch, lease_ms_max) = (self.draw()?, self.failover.granted_ms());
-        let region = Region { id, name, mark, entrances, place, voter, epoch, lease_ms_max, ..Region::default() };
-        self.regions.insert(id, region);
-        Ok(ControlOutcome::Region(id))
+        Ok(())
     }
 
     pub(super) fn amend(
@@ -83,6 +89,13 @@ impl ControlState {
         }
         let changed = u64::from(mode != self.failover.mode);
         let mode_version = self.failover.mode_version + changed;
+        if changed > 0 && mode == FailoverMode::Operator {
+            // The way out if most former grantors are gone for good. No lease counts until its region adopts leases again.
+            self.grantors.unsealed.clear();
+        }
+        if self.has_grantors() && (changed > 0 || lease_ms != self.failover.lease_ms) {
+            self.change_lease_terms();
+        }
         self.failover = FailoverPolicy { mode, mode_version, lease_ms, ..self.failover };
         // Leases that were granted before keep their length.
         let granted_ms = self.failover.granted_ms();
