@@ -57,7 +57,7 @@ use tokio::{
     net::TcpListener,
     signal::unix::{SignalKind, signal},
     sync::watch,
-    task::{JoinHandle, JoinSet},
+    task::JoinHandle,
 };
 
 /// What a starting node is reported to wait for at first.
@@ -184,7 +184,6 @@ pub struct Running {
     control: Option<Control>,
     /// The task that keeps the data directory locked and records the node's world in it.
     world_recorder: JoinHandle<anyhow::Result<()>>,
-    self_checks: JoinSet<()>,
     /// Stops the gRPC and Redis endpoints.
     close: watch::Sender<bool>,
     /// Stops the HTTP endpoint and the one for other nodes.
@@ -235,9 +234,9 @@ impl Running {
             config.resp_proxy,
             Box::pin(is_set(stopped.clone())),
         ));
-        let geo = match &config.geo.database {
-            Some(file) => Geo::open(&env, file).await?,
-            None => Geo::built_in()?,
+        let (geo, geo_reload) = match &config.geo.database {
+            Some(file) => Geo::open(&env, file).await.map(|(geo, reload)| (geo, Some(reload)))?,
+            None => (Geo::built_in()?, None),
         };
         let directory = DataDirectory::open(env.disk.clone(), &config.data_dir)?;
         if let Some(file_system) = copies_on_write(&config.data_dir) {
@@ -317,6 +316,9 @@ impl Running {
             file.follow(&env, node.codec.key_ring());
         }
         node.start_codec_tasks();
+        if let Some(reload) = geo_reload {
+            node.controllers.group().spawn(reload);
+        }
         let founding = ControlOptions {
             failover: config.other_regions.failover,
             lease_ms: config.other_regions.lease_ms,
@@ -350,7 +352,7 @@ impl Running {
         metrics.registry().register(Box::new(gatekeeper.connections().metric().clone()))?;
         certificate_ages::measure(&config, metrics.registry())?;
         disk_room::measure(config.data_dir.clone(), metrics.registry())?;
-        let self_checks = self_checks::start(&node, &config, metrics.registry())?;
+        self_checks::start(&node, &config, metrics.registry())?;
         let (sessions, registry) =
             (Arc::new(metrics.measured(gatekeeper.symptoms().clone())), metrics.registry().clone());
         let migrations = Migrations::start(SessionMover::new(node.clone()));
@@ -395,7 +397,6 @@ impl Running {
             node,
             control,
             world_recorder: remembers,
-            self_checks,
             close,
             stop,
             grpc,
@@ -426,8 +427,7 @@ impl Running {
     ///
     /// # Errors
     /// An endpoint had failed.
-    pub async fn stop(mut self) -> anyhow::Result<()> {
-        self.self_checks.shutdown().await;
+    pub async fn stop(self) -> anyhow::Result<()> {
         self.node.hand_over().await;
         self.close.send_replace(true);
         self.resp.await?;

@@ -3,11 +3,14 @@
 use crate::{config::NodeConfig, rebuild::RebuildNote};
 use prometheus::{IntGauge, Registry};
 use sojourn_cluster::{
-    cleanup::duplicate_ids::DuplicateIdCheck, node::RegionNode, pipeline::memory_guard::MemoryGuard,
+    cleanup::duplicate_ids::DuplicateIdCheck,
+    controller::{Controller, Next, Schedule, StepResult},
+    host::{Host, storage::LocalStorage},
+    node::RegionNode,
+    pipeline::{memory_guard::MemoryGuard, store::Store},
 };
 use sojourn_storage::env::memory_bytes;
-use std::time::Duration;
-use tokio::{task::JoinSet, time::sleep};
+use std::{sync::Arc, time::Duration};
 
 /// How often memory is measured.
 const MEASURE_EVERY: Duration = Duration::from_millis(200);
@@ -15,11 +18,11 @@ const MEASURE_EVERY: Duration = Duration::from_millis(200);
 /// The pause between two scrubs. The first begins when the node is ready.
 const SCRUB_PAUSE: Duration = Duration::from_secs(60 * 60);
 
-/// Starts the checks, which run until the result is dropped.
+/// Starts the checks, which run until the node stops.
 ///
 /// # Errors
 /// There are such metrics already.
-pub fn start(node: &RegionNode, config: &NodeConfig, registry: &Registry) -> anyhow::Result<JoinSet<()>> {
+pub fn start(node: &RegionNode, config: &NodeConfig, registry: &Registry) -> anyhow::Result<()> {
     let gauge = |name: &str, help: &str| -> anyhow::Result<IntGauge> {
         let gauge = IntGauge::new(name, help)?;
         registry.register(Box::new(gauge.clone()))?;
@@ -39,30 +42,64 @@ pub fn start(node: &RegionNode, config: &NodeConfig, registry: &Registry) -> any
         "When the node last replaced corrupt files with its peers' data; 0 if never.",
     )?
     .set(seconds(RebuildNote::read(&config.data_dir).at_ms));
-    let mut tasks = JoinSet::new();
-    tasks.spawn(measure(node.clone(), limit_bytes, full, corrupt));
-    tasks.spawn(scrub(node.clone(), scrubbed));
-    node.host.until_handover.spawn(DuplicateIdCheck::new(node.store.clone()));
-    Ok(tasks)
+    let RegionNode { host, store, storage, .. } = node.clone();
+    let (controllers, guard) = (&node.host.until_handover, MemoryGuard::new(limit_bytes));
+    controllers.spawn(Scrub { host: host.clone(), storage: storage.clone(), scrubbed });
+    controllers.spawn(DuplicateIdCheck::new(store.clone()));
+    controllers.spawn(MemoryCheck { host, store, storage, guard, full, corrupt });
+    Ok(())
 }
 
-async fn measure(node: RegionNode, limit_bytes: u64, full: IntGauge, corrupt: IntGauge) {
-    let mut guard = MemoryGuard::new(limit_bytes);
-    loop {
-        full.set(guard.check(&node.store, &node.storage, memory_bytes()).into());
-        corrupt.set(node.host.env().corruption.reason().is_some().into());
-        sleep(MEASURE_EVERY).await;
+/// Feeds the memory guard, and keeps the gauges of the node's own health current.
+struct MemoryCheck {
+    host: Arc<Host>,
+    store: Store,
+    storage: Arc<LocalStorage>,
+    guard: MemoryGuard,
+    full: IntGauge,
+    corrupt: IntGauge,
+}
+
+impl Controller for MemoryCheck {
+    const NAME: &'static str = "memory_guard";
+
+    fn schedule(&self) -> Schedule {
+        Schedule::every(MEASURE_EVERY)
+    }
+
+    async fn step(&mut self) -> StepResult {
+        self.full.set(self.guard.check(&self.store, &self.storage, memory_bytes()).into());
+        self.corrupt.set(self.host.env().corruption.reason().is_some().into());
+        Ok(Next::Scheduled)
     }
 }
 
-async fn scrub(node: RegionNode, scrubbed: IntGauge) {
-    node.until_ready().await;
-    loop {
-        match node.storage.scrub().await {
-            Ok(()) => scrubbed.set(seconds(node.host.env().clock.wall_ms())),
-            Err(error) => tracing::warn!(%error, "cannot verify this node's files"),
-        }
-        sleep(SCRUB_PAUSE).await;
+/// Verifies the node's files.
+struct Scrub {
+    host: Arc<Host>,
+    storage: Arc<LocalStorage>,
+    scrubbed: IntGauge,
+}
+
+impl Controller for Scrub {
+    const NAME: &'static str = "scrub";
+
+    fn schedule(&self) -> Schedule {
+        Schedule::every(SCRUB_PAUSE).long_running()
+    }
+
+    async fn start(&mut self) {
+        self.host.until_ready().await;
+    }
+
+    async fn step(&mut self) -> StepResult {
+        self.storage.scrub().await?;
+        self.scrubbed.set(seconds(self.host.env().clock.wall_ms()));
+        Ok(Next::Scheduled)
+    }
+
+    fn on_new_error(&self, error: &str) {
+        tracing::warn!(%error, "cannot verify this node's files");
     }
 }
 

@@ -10,17 +10,20 @@ mod tests;
 
 pub use database::{About, Database};
 
+use crate::controller::{Controller, Next, Schedule, StepResult};
 use parking_lot::RwLock;
 use sojourn_core::routing::ClientLocation;
-use sojourn_storage::env::{Env, FileMark};
+use sojourn_storage::{
+    engine::blocking,
+    env::{Env, FileMark},
+};
 use std::{
     io,
     net::IpAddr,
     path::{Path, PathBuf},
-    sync::{Arc, Weak},
+    sync::Arc,
     time::Duration,
 };
-use tokio::sync::oneshot;
 
 /// How often the file is checked for changes. This is done by polling, because not all file systems report changes.
 const LOOK_EVERY: Duration = Duration::from_secs(3);
@@ -85,17 +88,16 @@ impl Geo {
         Ok(Arc::new(Self { file: None, current: RwLock::new(Arc::new(Database::built_in()?)) }))
     }
 
-    /// Reads a file, and reads it again whenever it changes, until the result is dropped.
+    /// Reads a file. Also returns the controller that reads it again whenever it changes.
     ///
     /// # Errors
     /// The file cannot be used.
-    pub async fn open(env: &Env, file: &Path) -> Result<Arc<Self>, GeoError> {
+    pub async fn open(env: &Env, file: &Path) -> Result<(Arc<Self>, GeoReload), GeoError> {
         // Take the file's mark first, so that a change during the reading is noticed.
         let mark = env.disk.mark(file).map_err(|error| unreadable(file, &error));
         let database = load(env, file).await?;
         let geo = Arc::new(Self { file: Some(file.to_owned()), current: RwLock::new(Arc::new(database)) });
-        env.spawn("geo-watch", watch(env.clone(), Arc::downgrade(&geo), file.to_owned(), mark));
-        Ok(geo)
+        Ok((geo.clone(), GeoReload { env: env.clone(), geo, file: file.to_owned(), seen: mark, result: Ok(()) }))
     }
 
     /// The location of an address; empty if the database does not know it.
@@ -114,48 +116,46 @@ impl Geo {
     }
 }
 
-/// Reads the file again whenever it has changed. Ends when the database is no longer in use.
-async fn watch(env: Env, geo: Weak<Geo>, file: PathBuf, mut seen: Result<FileMark, GeoError>) {
-    loop {
-        tokio::time::sleep(LOOK_EVERY).await;
-        let mark = env.disk.mark(&file).map_err(|error| unreadable(&file, &error));
-        if geo.strong_count() == 0 {
-            return;
-        }
-        if mark == seen {
-            continue;
-        }
-        seen = mark;
-        let loaded = match &seen {
-            Ok(_) => load(&env, &file).await,
-            Err(error) => Err(error.clone()),
-        };
-        match (loaded, geo.upgrade()) {
-            (Ok(database), Some(geo)) => {
+/// Reads the file again whenever it has changed. It counts as failing for as long as the file is unusable.
+pub struct GeoReload {
+    env: Env,
+    geo: Arc<Geo>,
+    file: PathBuf,
+    seen: Result<FileMark, GeoError>,
+    result: Result<(), GeoError>,
+}
+
+impl Controller for GeoReload {
+    const NAME: &'static str = "geo_reload";
+
+    fn schedule(&self) -> Schedule {
+        Schedule::every(LOOK_EVERY).delayed()
+    }
+
+    async fn step(&mut self) -> StepResult {
+        let mark = self.env.disk.mark(&self.file).map_err(|error| unreadable(&self.file, &error));
+        if mark != self.seen {
+            self.seen = mark;
+            self.result = load(&self.env, &self.file).await.map(|database| {
                 let About { kind, built_ms, networks } = database.about();
-                tracing::info!(file = %file.display(), kind, built_ms, networks, "reloaded the geo-IP database");
-                *geo.current.write() = Arc::new(database);
-            }
-            (Err(error), Some(_)) => {
-                tracing::warn!(%error, "cannot reload the geo-IP database; keeping the loaded one")
-            }
-            (_, None) => return,
+                tracing::info!(file = %self.file.display(), kind, built_ms, networks, "reloaded the geo-IP database");
+                *self.geo.current.write() = Arc::new(database);
+            });
         }
+        self.result.clone()?;
+        Ok(Next::Scheduled)
+    }
+
+    fn on_new_error(&self, error: &str) {
+        tracing::warn!(%error, "cannot reload the geo-IP database; keeping the loaded one");
     }
 }
 
 /// Reads and checks a file on a thread where it delays no other task.
 async fn load(env: &Env, file: &Path) -> Result<Database, GeoError> {
     let (disk, path) = (env.disk.clone(), file.to_owned());
-    let (done, loaded) = oneshot::channel();
-    let work = async move {
-        let bytes = disk.read(&path, DATABASE_BYTES_MAX).map_err(|error| unreadable(&path, &error));
-        // The caller may have given up.
-        let _unheard = done.send(bytes.and_then(|bytes| Database::checked(&path.display().to_string(), bytes)));
-    };
-    env.spawn.spawn_blocking("geo-load", Box::pin(work));
-    let interrupted = || unreadable(file, &io::ErrorKind::Interrupted.into());
-    loaded.await.unwrap_or_else(|_| Err(interrupted()))
+    let work = async move { Ok(Database::checked(&path.display().to_string(), disk.read(&path, DATABASE_BYTES_MAX)?)) };
+    blocking(env, "geo-load", work).await.map_err(|error| unreadable(file, &error))?
 }
 
 fn unreadable(file: &Path, error: &io::Error) -> GeoError {

@@ -100,6 +100,18 @@ impl Host {
         region.world != 0 && may_answer && !self.is_stopping() && self.placed_here(&region).iter().all(led)
     }
 
+    /// Completes once this node can answer.
+    pub async fn until_ready(&self) {
+        self.founded().await;
+        let region = self.region();
+        self.shards.until_held(&self.placed_here(&region)).await;
+        for (_, shard) in self.shards.all() {
+            // A wait without a timeout fails only when the group stops.
+            let wait = shard.group.raft().wait(None);
+            let _stopped = wait.metrics(|metrics| metrics.current_leader.is_some(), "a leader").await;
+        }
+    }
+
     /// The sessions of one shard as this replica holds them, for audits.
     pub fn sessions(&self, shard: ShardId) -> Option<Arc<Sessions>> {
         self.shards.get(shard).map(|shard| shard.group.machine().clone())

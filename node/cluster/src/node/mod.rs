@@ -54,14 +54,7 @@ impl RegionNode {
 
     /// Completes once this node can answer.
     pub async fn until_ready(&self) {
-        self.host.founded().await;
-        let region = self.host.region();
-        self.host.shards.until_held(&self.host.placed_here(&region)).await;
-        for (_, shard) in self.host.shards.all() {
-            // A wait without a timeout fails only when the group stops.
-            let wait = shard.group.raft().wait(None);
-            let _stopped = wait.metrics(|metrics| metrics.current_leader.is_some(), "a leader").await;
-        }
+        self.host.until_ready().await;
     }
 
     /// Completes when this node cannot go on, with the reason.

@@ -1,6 +1,7 @@
 pub(crate) mod file;
 
 use super::{database::Database, *};
+use crate::controller::Supervisor;
 use file::{Value, address_of, city, database, flat, map};
 use proptest::prelude::*;
 use sojourn_core::routing::{Coordinates, Country, continent_center, coordinates_of_region};
@@ -249,7 +250,9 @@ fn one_country(letters: &'static str) -> Vec<u8> {
 async fn a_changed_file_is_read_anew_and_a_damaged_one_is_not() {
     let disk = SimulatedDisk::new(7);
     put(&disk, &one_country("GB"));
-    let geo = Geo::open(&env(&disk), Path::new(FILE)).await.expect("in order");
+    let (geo, reload) = Geo::open(&env(&disk), Path::new(FILE)).await.expect("in order");
+    let supervisor = Supervisor::new(|| false);
+    supervisor.group().spawn(reload);
     until_in(&geo, "GB").await;
     put(&disk, &one_country("IE"));
     until_in(&geo, "IE").await;
@@ -262,6 +265,7 @@ async fn a_changed_file_is_read_anew_and_a_damaged_one_is_not() {
     put(&disk, &database("asn", 4, &[("81.2.69.0/24", map([("asn", Value::U32(1))]))]));
     tokio::time::sleep(LOOK_EVERY * 3).await;
     until_in(&geo, "IE").await;
+    assert!(format!("{:?}", supervisor.health()).contains("contains no country records"));
     // The next valid file is used.
     put(&disk, &whole);
     until_in(&geo, "FR").await;
@@ -282,7 +286,9 @@ async fn a_file_that_may_only_be_read_is_enough_and_its_changes_are_seen() {
     write(&one_country("GB"));
     let env = RealEnv::current();
     let before = env.disk.mark(&file).expect("there");
-    let geo = Geo::open(&env, &file).await.expect("in order");
+    let (geo, reload) = Geo::open(&env, &file).await.expect("in order");
+    let supervisor = Supervisor::new(|| false);
+    supervisor.group().spawn(reload);
     until_in(&geo, "GB").await;
     write(&one_country("IE"));
     assert_ne!(env.disk.mark(&file).expect("there"), before);
