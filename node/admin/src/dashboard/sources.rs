@@ -7,8 +7,11 @@ use super::{
 };
 use crate::{
     admin::{control, upgrade},
-    api::Degrees,
-    status::rates::Sample,
+    api::{Degrees, MigrationStatus, Namespace, Rebalance, Regions, Upgrade, stats::Stats},
+    status::{
+        collector::{Collected, Fetched, Parts, RegionSource, collect},
+        rates::Sample,
+    },
 };
 use sojourn_cluster::{
     admin::rebalance::WhatIf,
@@ -158,11 +161,10 @@ impl Watcher {
             *self.named_at.lock() = (!told.is_empty() && told.values().all(Option::is_some)).then(Instant::now);
             told
         };
-        let (mut world, elsewhere, unleased) =
-            tokio::join!(control::regions(&self.node, self.is_viewed()), elsewhere, self.unleased());
-        // When regions were heard changes all the time, and nobody needs it to the millisecond.
-        world.regions.iter_mut().for_each(|region| region.silent_ms = region.silent_ms.map(|ms| ms / 1_000 * 1_000));
-        let names: BTreeMap<u16, String> = world.regions.iter().map(|known| (known.id, known.region.clone())).collect();
+        let (Collected { world, namespaces, .. }, elsewhere, unleased) =
+            tokio::join!(collect(self, Parts::Metadata), elsewhere, self.unleased());
+        let regions = world.iter().flat_map(|world| &world.regions);
+        let names: BTreeMap<u16, String> = regions.map(|known| (known.id, known.region.clone())).collect();
         let load = |(region, told): (RegionId, Option<RegionActivity>)| {
             let RegionActivity { operations, silent, names: of_nodes } = told?;
             self.node.names.lock().insert(region, of_nodes);
@@ -172,7 +174,7 @@ impl Watcher {
         let places = self.places();
         self.learn(|known| {
             (known.picture.places, known.picture.elsewhere) = (places, loads);
-            known.picture.world = Some(world);
+            (known.picture.world, known.namespaces) = (world, namespaces);
             // Without a leader that answers, what is known stays.
             if let Some(unleased) = unleased {
                 known.picture.unleased = unleased;
@@ -200,20 +202,46 @@ impl Watcher {
     }
 
     async fn ask_changes(&self) {
-        let upgrade = async {
-            // Other regions are asked for this, and an upgrade that has ended does not begin again before this program does.
-            if self.is_upgraded() { None } else { Some(upgrade::show(self.node.clone()).await.0) }
-        };
-        let (moves, migrations, upgrade) =
-            tokio::join!(self.node.admin.operator.rebalance(WhatIf::default()), self.node.migrations.list(), upgrade);
+        let Collected { upgrade, migrations, rebalance, .. } = collect(self, Parts::Maintenance).await;
         self.learn(|known| {
-            let picture = &mut known.picture;
-            picture.rebalance = moves.ok().map(Into::into);
-            if let Ok(migrations) = migrations {
-                picture.migrations = migrations;
+            (known.picture.upgrade, known.picture.rebalance) = (upgrade, rebalance);
+            if let Some(migrations) = migrations {
+                known.picture.migrations = migrations;
             }
-            picture.upgrade = upgrade.or(picture.upgrade.take());
         });
+    }
+}
+
+impl RegionSource for Watcher {
+    async fn regions(&self) -> Fetched<Regions> {
+        let mut world = control::regions(&self.node, self.is_viewed()).await;
+        // When regions were heard changes all the time, and nobody needs it to the millisecond.
+        world.regions.iter_mut().for_each(|region| region.silent_ms = region.silent_ms.map(|ms| ms / 1_000 * 1_000));
+        Ok(world)
+    }
+
+    async fn upgrade(&self) -> Fetched<Upgrade> {
+        // Other regions are asked for this, and an upgrade that has ended does not begin again before this program does.
+        match self.finalized_upgrade() {
+            Some(upgrade) => Ok(upgrade),
+            None => Ok(upgrade::show(self.node.clone()).await.0),
+        }
+    }
+
+    async fn migrations(&self) -> Fetched<Vec<MigrationStatus>> {
+        self.node.migrations.list().await.map_err(|error| error.to_string())
+    }
+
+    async fn namespaces(&self) -> Fetched<Vec<Namespace>> {
+        Ok(self.region.store.region().namespaces.values().map(Namespace::from).collect())
+    }
+
+    async fn rebalance(&self) -> Fetched<Rebalance> {
+        self.region.operator.rebalance(WhatIf::default()).await.map(Into::into).map_err(|error| error.to_string())
+    }
+
+    async fn stats(&self) -> Fetched<Stats> {
+        Ok(Watcher::stats(self).await)
     }
 }
 

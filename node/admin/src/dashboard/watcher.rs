@@ -14,7 +14,7 @@ use super::{
 use crate::{
     Judge, Node, Seen, SeenRegion,
     api::{
-        Namespace, Status,
+        Namespace, Status, Upgrade,
         stats::{Stats, StatsHistory, Usual},
     },
     status::rates::Rates,
@@ -68,6 +68,7 @@ pub(super) struct Known {
     /// What the nodes of the region do.
     pub activity: Activity,
     pub history: History,
+    pub namespaces: Option<Vec<Namespace>>,
     breakdown: Breakdown,
     usual: Usual,
     /// The region's nodes and groups, once they were asked.
@@ -107,7 +108,7 @@ impl Known {
             world: picture.world.clone(),
             upgrade: picture.upgrade.clone(),
             migrations: Some(picture.migrations.clone()),
-            namespaces: Some(region.namespaces.values().map(Namespace::from).collect()),
+            namespaces: self.namespaces.clone(),
             rebalance: picture.rebalance.clone(),
             stats: Some(picture.stats.clone()),
         });
@@ -168,6 +169,7 @@ impl Watcher {
             picture: Picture::default(),
             activity: Activity::default(),
             history: History::open(&**disk, &directory),
+            namespaces: None,
             breakdown: Breakdown::default(),
             usual: Usual::default(),
             status: None,
@@ -224,13 +226,13 @@ impl Watcher {
         self.known.lock().alerts.now().to_vec()
     }
 
-    /// Whether all regions are known to write the format of this build.
-    pub(super) fn is_upgraded(&self) -> bool {
+    /// The upgrade, if all regions are known to write the format of this build.
+    pub(super) fn finalized_upgrade(&self) -> Option<Upgrade> {
         let known = self.known.lock();
         let Picture { upgrade, world, .. } = &known.picture;
         let regions =
             world.iter().flat_map(|world| &world.regions).filter(|region| region.phase != "forgotten").count();
-        upgrade.as_ref().is_some_and(|upgrade| upgrade.finalized && upgrade.regions.len() == regions)
+        upgrade.clone().filter(|upgrade| upgrade.finalized && upgrade.regions.len() == regions)
     }
 
     /// How many live sessions the region holds, if that is known.

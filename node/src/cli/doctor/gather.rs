@@ -14,8 +14,9 @@ use futures::future::join_all;
 use serde::de::DeserializeOwned;
 use sojourn_admin::{
     Call, Seen, SeenNode, SeenRegion,
-    api::{Member, RegionStatus, Status},
+    api::{Member, MigrationStatus, Namespace, Rebalance, RegionStatus, Regions, Status, Upgrade, stats::Stats},
     operations,
+    status::collector::{Fetched, Parts, RegionSource, collect},
 };
 use sojourn_gateway::health::Figures;
 use std::{collections::BTreeSet, path::Path, time::Duration};
@@ -107,29 +108,11 @@ impl Asking<'_> {
 
     /// What a node says beyond the status of its region, with notes on what it does not say.
     async fn region(&self, asked: String, status: Status) -> (SeenRegion, Vec<String>) {
-        let (world, upgrade, migrations, namespaces, rebalance, stats) = tokio::join!(
-            self.ask(&asked, operations::get_regions()),
-            self.ask(&asked, operations::get_upgrade()),
-            self.ask(&asked, operations::list_migrations()),
-            self.ask(&asked, operations::list_namespaces()),
-            self.ask(&asked, operations::get_rebalance()),
-            self.ask(&asked, operations::get_stats()),
-        );
-        let (mut unseen, name) = (Vec::new(), status.region.clone());
-        let mut note = |what: &str, error: anyhow::Error| {
-            unseen.push(format!("{what} of {name}: {}", first_line(&error)));
-        };
-        let region = SeenRegion {
-            world: world.map_err(|error| note("cluster metadata", error)).ok(),
-            upgrade: upgrade.map_err(|error| note("data formats", error)).ok(),
-            migrations: migrations.map_err(|error| note("migrations", error)).ok().map(|list| list.migrations),
-            namespaces: namespaces.map_err(|error| note("namespaces", error)).ok().map(|list| list.namespaces),
-            rebalance: rebalance.map_err(|error| note("rebalancing status", error)).ok(),
-            stats: stats.map_err(|error| note("session statistics", error)).ok(),
-            who: self.client.who().flags().map(|(flag, value)| format!(" {flag} {}", word(&value))).collect(),
-            asked,
-            status,
-        };
+        let (collected, name) = (collect(&HttpSource(self, &asked), Parts::All).await, status.region.clone());
+        let mut unseen =
+            Vec::from_iter(collected.failures.iter().map(|(part, why)| format!("{part} of {name}: {why}")));
+        let who = self.client.who().flags().map(|(flag, value)| format!(" {flag} {}", word(&value))).collect();
+        let region = collected.into_region(asked, who, status);
         if !tells_troubles(&region) {
             unseen.push(format!("client errors in {name}: its nodes report them only after the upgrade is finalized"));
         }
@@ -157,6 +140,41 @@ impl Asking<'_> {
     async fn in_time<T>(&self, address: &str, answer: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
         let answer = timeout(self.patience, answer).await;
         answer.with_context(|| format!("{address} did not respond within {:?}", self.patience))?
+    }
+}
+
+/// The node at an address.
+struct HttpSource<'a>(&'a Asking<'a>, &'a str);
+
+impl HttpSource<'_> {
+    async fn fetch<T: DeserializeOwned>(&self, call: Call<T>) -> Fetched<T> {
+        self.0.ask(self.1, call).await.map_err(|error| first_line(&error))
+    }
+}
+
+impl RegionSource for HttpSource<'_> {
+    async fn regions(&self) -> Fetched<Regions> {
+        self.fetch(operations::get_regions()).await
+    }
+
+    async fn upgrade(&self) -> Fetched<Upgrade> {
+        self.fetch(operations::get_upgrade()).await
+    }
+
+    async fn migrations(&self) -> Fetched<Vec<MigrationStatus>> {
+        Ok(self.fetch(operations::list_migrations()).await?.migrations)
+    }
+
+    async fn namespaces(&self) -> Fetched<Vec<Namespace>> {
+        Ok(self.fetch(operations::list_namespaces()).await?.namespaces)
+    }
+
+    async fn rebalance(&self) -> Fetched<Rebalance> {
+        self.fetch(operations::get_rebalance()).await
+    }
+
+    async fn stats(&self) -> Fetched<Stats> {
+        self.fetch(operations::get_stats()).await
     }
 }
 
