@@ -11,6 +11,8 @@ pub mod health;
 pub mod metrics;
 pub mod notation;
 pub mod proxy_header;
+#[cfg(feature = "schema")]
+pub mod schemas;
 pub mod slow_operations;
 pub mod turn_away;
 mod wrong_port;

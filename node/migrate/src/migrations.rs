@@ -78,43 +78,48 @@ pub enum MigrationError {
     Unavailable(#[from] Unavailable),
 }
 
-/// The state of a migration.
+/// The migration of a namespace from or to another store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Migration"))]
 pub struct MigrationStatus {
-    /// The namespace.
+    /// Namespace name.
     pub namespace: String,
-    /// The phase, 1 to 5.
+    /// Phase, 1 to 5.
     #[serde(rename = "currentPhase")]
     pub current_phase: u8,
-    /// The share of the sessions that both stores have, in percent.
+    /// Percentage of sessions written to both stores.
     pub percentage: u8,
-    /// The phase's name for programs.
+    /// Name of the phase.
+    #[cfg_attr(feature = "schema", schemars(with = "sojourn_gateway::schemas::MigrationMode"))]
     pub mode: String,
-    /// What the phase means.
+    /// The phase, explained as text.
     pub meaning: String,
-    /// When it began, in ms since the Unix epoch.
+    /// When the phase began.
+    #[cfg_attr(feature = "schema", schemars(with = "sojourn_gateway::schemas::UnixMs"))]
     pub since: Stamp,
-    /// The phase to which it returns by itself, if it does.
+    /// The target phase of a rollback in progress.
     pub returns_to: Option<u8>,
-    /// What keeps the next phase from beginning; empty if nothing does.
+    /// What prevents the next phase; empty if nothing does.
     pub blocked_by: Vec<String>,
     /// Whether copying is paused.
     pub paused: bool,
-    /// Whether everything has been copied.
+    /// Whether all sessions have been copied.
     pub is_copied: bool,
     /// The settings of the old store. They hold no passwords.
+    #[cfg_attr(feature = "schema", schemars(with = "sojourn_gateway::schemas::Store"))]
     pub store: BTreeMap<String, String>,
-    /// The same for all old stores by their regions' names, if there are several.
+    /// All old stores by region, if there are several.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, sojourn_gateway::schemas::Store>"))]
     pub stores: BTreeMap<String, BTreeMap<String, String>>,
-    /// What nodes say of the old store, by their names, if it gives them trouble.
+    /// Problems with the old store, by node name.
     pub trouble: BTreeMap<String, String>,
-    /// Why requests of users fail because of the old store, if they do.
+    /// Why client requests fail because of the old store.
     #[serde(default)]
     pub failing: Option<String>,
-    /// How many sessions still have to be written to the other store.
+    /// Sessions still to be written to the other store.
     pub behind: u64,
-    /// The sessions that the old store has not taken, and that end if it answers again, with the reasons.
+    /// Sessions that the old store rejected, with reasons. They are lost if it becomes authoritative again.
     #[serde(default)]
     pub refused: BTreeMap<String, String>,
     /// How far the copying is, and what the last comparison found.

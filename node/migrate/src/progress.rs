@@ -11,56 +11,62 @@ use std::collections::BTreeMap;
 /// The last stage: everything was looked at.
 pub(crate) const DONE: u8 = 2;
 
-/// How far a round through all sessions is, and what comparisons found.
+/// Progress of the current pass over all sessions, and the last comparison.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "MigrationProgress"))]
 pub struct Progress {
-    /// When the phase began that this belongs to. In another phase the copying starts anew.
+    /// Start of the phase that this pass belongs to.
+    #[cfg_attr(feature = "schema", schemars(with = "sojourn_gateway::schemas::UnixMs"))]
     pub phase_since: Stamp,
-    /// 0 until all is done, then 2. Earlier builds list the store that does not answer last, in stage 1.
+    /// 0 while running, 2 when complete. Older versions also report 1.
     pub stage: u8,
-    /// Where to go on.
+    /// Where the pass continues.
     pub cursor: Option<String>,
-    /// About how many sessions there are to look at.
+    /// Estimated sessions to examine.
     pub total: u64,
-    /// How many were looked at.
+    /// Sessions examined.
     pub seen: u64,
-    /// How many of them had to be written.
+    /// Sessions written.
     pub copied: u64,
-    /// How many could not be read, and stay behind.
+    /// Sessions that could not be read and are left behind.
     pub unreadable: u64,
-    /// Why the last of them could not.
+    /// Why the last of them could not be read.
     pub reason: Option<String>,
-    /// When it began, in ms since the Unix epoch.
+    /// When the pass began.
+    #[cfg_attr(feature = "schema", schemars(with = "sojourn_gateway::schemas::UnixMs"))]
     pub began_at: Stamp,
-    /// When it was last saved.
+    /// When progress was last saved.
+    #[cfg_attr(feature = "schema", schemars(with = "sojourn_gateway::schemas::UnixMs"))]
     pub saved_at: Stamp,
-    /// Why it does not go on at present.
+    /// Why the pass is stalled.
     pub trouble: Option<String>,
-    /// How many sessions the last comparison looked at.
+    /// Sessions in the last comparison.
     pub compared: u64,
     /// How many of them differed.
     pub different: u64,
     /// When that was.
+    #[cfg_attr(feature = "schema", schemars(with = "sojourn_gateway::schemas::UnixMs"))]
     pub compared_at: Stamp,
     /// How far the store that does not answer is listed, which comes first.
     pub ahead: Ahead,
-    /// Whether an earlier round has given Sojourn all sessions.
+    /// Whether an earlier pass copied all sessions to Sojourn.
     pub was_copied: bool,
-    /// Whether phase 4 waits for this round.
+    /// Whether phase 4 is waiting for this pass.
     pub is_awaited: bool,
-    /// The run of the old store that this is true of.
+    /// Identifies the run of the old store's server that this progress applies to.
     pub run_id: Option<String>,
-    /// When it was last noticed in phase 4 that the old store may have forgotten something.
+    /// When possible data loss in the old store was last detected in phase 4.
+    #[cfg_attr(feature = "schema", schemars(with = "Option<sojourn_gateway::schemas::UnixMs>"))]
     pub forgot_at: Option<Stamp>,
-    /// The epoch of the primary under which the round began.
+    /// Epoch of the migrating region's primary when this pass began.
     pub primary_epoch: Option<u32>,
-    /// Whether the round is the first since a failover or failback, which explains the differences that it finds.
+    /// Whether this is the first pass since a failover or failback.
     pub follows_handover: bool,
-    /// Which of several old stores the round is at, from 0.
+    /// Which of several old stores the pass is at. Absent for the first.
     #[serde(skip_serializing_if = "is_default")]
     pub store_index: usize,
-    /// How many ids it has left out because their session is taken from another old store.
+    /// Ids whose session is taken from another region's store. Absent if 0.
     #[serde(skip_serializing_if = "is_default")]
     pub duplicates: u64,
     /// As `run_id`, for the old stores after the first.
@@ -72,14 +78,15 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// How far a listing is.
+/// The scan of the non-authoritative store, with which a pass begins.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "MigrationScan"))]
 pub struct Ahead {
-    /// Where to go on.
+    /// Where the scan continues.
     pub cursor: Option<String>,
-    /// How many sessions it has had.
+    /// Sessions scanned.
     pub seen: u64,
-    /// Whether it has ended.
+    /// Whether the scan is complete.
     pub is_done: bool,
 }
 

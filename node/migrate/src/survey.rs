@@ -27,27 +27,28 @@ const COPIED_PER_S: u64 = 10_000;
 /// Also the largest value that Redis clients can send at once.
 const MIB: u64 = 1 << 20;
 
-/// What a store says before sessions move.
+/// The result of checking a store.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "StoreReport"))]
 pub struct StoreStatus {
-    /// Its name and version.
+    /// Its product name and version.
     pub version: String,
-    /// What should be known, each with what to do.
+    /// Warnings, each with a fix.
     pub warnings: Vec<String>,
-    /// What would log users out or keep them from logging in, in the same form. A migration begins only by force then.
+    /// Problems that would log users out or prevent logins. Starting then needs `force`.
     pub obstacles: Vec<String>,
-    /// The settings that were not given, and that a migration takes from the server.
+    /// Omitted settings that were detected from the server.
     pub found_settings: BTreeMap<String, String>,
-    /// About how many sessions it has.
+    /// Estimated number of sessions.
     pub sessions: u64,
-    /// How many sessions of a sample could be read.
+    /// Readable sessions in a sample.
     pub readable: u64,
-    /// How many could not.
+    /// Unreadable sessions in the sample.
     pub unreadable: u64,
-    /// The size of the largest among them.
+    /// Size of the largest session in the sample.
     pub largest_bytes: u64,
-    /// How many sessions will be copied in a second, by how quickly these were read.
+    /// Estimated copy rate.
     pub copied_per_s: u64,
 }
 

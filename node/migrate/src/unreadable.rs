@@ -13,21 +13,23 @@ use sojourn_stores::Found;
 /// How many entries are looked at for one page.
 const PAGE: usize = 2_000;
 
-/// Something in the old store that cannot move.
+/// An entry that cannot be migrated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct UnreadableEntry {
-    /// Its id there, with U+FFFD for what is not UTF-8.
+    /// Its id in the old store, with U+FFFD for invalid UTF-8.
     pub id: String,
-    /// Why it cannot move.
+    /// Why.
     pub reason: String,
 }
 
-/// Some of them.
+/// Entries of the old store that cannot be migrated.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct UnreadablePage {
     /// Those that were found; there may be none although more follow.
     pub entries: Vec<UnreadableEntry>,
-    /// Where to go on; `None` at the end.
+    /// Null on the last page.
     pub next: Option<String>,
 }
 

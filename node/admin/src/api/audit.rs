@@ -31,7 +31,7 @@ pub struct AuditPage {
     /// Node name.
     pub node: String,
     /// Oldest first, byte for byte as written, so that a copy can be verified.
-    #[cfg_attr(test, schemars(with = "Vec<crate::openapi::Line>"))]
+    #[cfg_attr(test, schemars(with = "Vec<Line>"))]
     pub lines: Vec<Box<RawValue>>,
     /// Pass it as `after` to continue.
     pub last: u64,
@@ -47,6 +47,5 @@ pub struct VerifiedAudit {
     pub node: String,
     /// What was found in its log.
     #[serde(flatten)]
-    #[cfg_attr(test, schemars(with = "crate::openapi::Report"))]
     pub report: Report,
 }

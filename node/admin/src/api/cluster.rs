@@ -5,8 +5,10 @@ use super::{
     slots::SlotMove,
 };
 use serde::{Deserialize, Serialize};
-use sojourn_cluster::rpc::messages::status as messages;
-use sojourn_cluster::status::{GroupName, GroupStatus, MemberStatus, RegionStatus, ReplicaStatus};
+use sojourn_cluster::{
+    rpc::messages::status as messages,
+    status::{GroupName, GroupStatus, MemberStatus, RegionStatus, ReplicaStatus},
+};
 use sojourn_core::{
     NodeId, SlotTable,
     region::{self, OtherKey},
@@ -44,7 +46,6 @@ pub struct Status {
     pub secret_since: Option<u64>,
     /// Failing health checks of the answering node, most severe first.
     #[serde(default)]
-    #[cfg_attr(test, schemars(with = "Vec<crate::openapi::Alert>"))]
     pub findings: Vec<Alert>,
 }
 

@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Migrations"))]
 pub struct MigrationList {
     /// All namespaces that move.
-    #[cfg_attr(test, schemars(with = "Vec<crate::openapi::MigrationStatus>"))]
     pub migrations: Vec<MigrationStatus>,
 }
 

@@ -12,6 +12,5 @@ pub struct SlowOperations {
     /// The threshold; 0 if the slow log is off.
     pub slow_after_ms: u64,
     /// Newest first.
-    #[cfg_attr(test, schemars(with = "Vec<crate::openapi::SlowOperation>"))]
     pub operations: Vec<SlowOperation>,
 }

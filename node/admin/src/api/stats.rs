@@ -27,10 +27,8 @@ pub struct Stats {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub nodes: BTreeMap<String, NodeStats>,
     /// The busiest clients.
-    #[cfg_attr(test, schemars(with = "Vec<crate::openapi::CallerLoad>"))]
     pub callers: Vec<CallerLoad>,
     /// Recent client errors, by node name.
-    #[cfg_attr(test, schemars(with = "BTreeMap<String, crate::openapi::Troubles>"))]
     pub troubles: BTreeMap<String, Troubles>,
     /// Failed requests per second.
     pub failed_per_s: f64,

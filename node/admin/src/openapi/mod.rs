@@ -1,14 +1,11 @@
 //! Generates `docs/openapi.json` from [`crate::operations`], the API types and their doc comments. It is compiled for tests only,
 //! so it adds nothing to the build of the server. `base.json` has the parts that belong to no operation.
 
-mod gateway;
-mod migrate;
 mod schemas;
 mod types;
 
-pub use gateway::*;
-pub use migrate::*;
 pub use schemas::*;
+pub use sojourn_gateway::schemas::*;
 
 use crate::{Operation, operation::action, operations};
 use serde_json::{Value, json};

@@ -2,68 +2,14 @@
 //! A field selects one with `schemars(with = "...")`.
 
 use crate::api::{Lifetime, Pairs, Text, Time};
-use schemars::{JsonSchema, SchemaGenerator, schema::Schema};
 use serde_json::{Map, Value, json};
-use sojourn_gateway::notation::SETTINGS;
-
-/// Gives a type a literal schema. It is inlined unless it has a name.
-macro_rules! schema {
-    (struct $type:ident $($rest:tt)*) => {
-        #[derive(Default)]
-        pub struct $type;
-        schema!($type $($rest)*);
-    };
-    ($type:ident $(as $name:literal)? = $json:tt) => {
-        impl JsonSchema for $type {
-            fn is_referenceable() -> bool {
-                !Self::schema_name().is_empty()
-            }
-
-            fn schema_name() -> String {
-                concat!($($name)?).to_owned()
-            }
-
-            fn json_schema(_: &mut SchemaGenerator) -> Schema {
-                serde_json::from_value(json!($json)).expect("a valid schema")
-            }
-        }
-    };
-}
-
-macro_rules! string_enums {
-    ($($type:ident = $values:tt;)*) => { $(schema!(struct $type = {"type": "string", "enum": $values});)* };
-}
-
-/// Describes structs of other crates. A mirror stops compiling when its original gains, loses or renames a field.
-macro_rules! mirrors {
-    ($($(#[$meta:meta])* struct $name:ident $(for $original:path)? { $($fields:tt)* })*) => {$(
-        #[derive(schemars::JsonSchema)]
-        #[allow(dead_code, reason = "only its schema is used")]
-        $(#[$meta])*
-        pub struct $name { $($fields)* }
-        mirrors!(@check [$($original)?] $($fields)*);
-    )*};
-    (@check [] $($fields:tt)*) => {};
-    (@check [$original:path] $($(#[$meta:meta])* $field:ident: $type:ty,)*) => {
-        const _: fn($original) = |$original { $($field: _),* }| ();
-    };
-}
-pub(super) use mirrors;
-
-/// Marks a mirror's field as one that responses may omit.
-pub fn omitted<T>(_: &T) -> bool {
-    true
-}
+use sojourn_gateway::{notation::SETTINGS, schema, string_enums};
 
 string_enums! {
-    FailedRequestsCause = ["leader", "region", "disk", "old_store", "other"];
     HistoryQuerySpan = ["hour", "day", "month"];
-    SlowOperationProtocol = ["redis", "grpc", "http"];
-    WaitReason = ["disk", "leader", "turn", "log", "quorum", "node", "region", "copies", "old_store", "room"];
     MemberState = ["ready", "starting", "down"];
     AdviceReason = ["busy", "idle", "steady", "settling", "least"];
     StatusOtherSecret = ["next", "before"];
-    FindingSeverity = ["warning", "critical"];
     RegionsFailover = ["automatic", "operator"];
     RegionPhase = ["serving", "fenced", "gathering", "catching_up", "open", "returning", "forgotten"];
     RegionCondition = ["unreachable", "no_lease", "unknown"];
@@ -76,11 +22,8 @@ string_enums! {
     TracedReplicaState = ["live", "destroyed", "expired", "unknown", "silent"];
     UserGrants = ["read", "write"];
     SetUserGrants = ["read", "write", "none"];
-    AuditLineOutcome = ["begun", "done", "refused", "failed"];
-    MigrationMode = ["old_only", "dual_write_partial", "dual_write", "new_first", "new_only"];
 }
 
-schema!(struct UnixMs = {"type": "integer", "format": "unix-ms"});
 schema!(struct Role as "Role" = {
     "description": "Each role includes the ones before it. `application` has no access to this API.",
     "type": "string",
@@ -98,23 +41,7 @@ schema!(struct Label as "Label" = {
     "minItems": 2,
     "maxItems": 2,
 });
-schema!(struct FieldSize as "FieldSize" = {
-    "description": "Field name and size in bytes.",
-    "type": "array",
-    "prefixItems": [{"type": "string"}, {"type": "integer"}],
-    "minItems": 2,
-    "maxItems": 2,
-});
-schema!(struct Store as "Store" = {
-    "description": "Settings of the other store: the flags of `sojourn migrate start`, with `_` for `-`. They contain no secrets.",
-    "type": "object",
-    "required": ["url"],
-    "properties": {
-        "url": {"type": "string", "description": "Its address, without a password."},
-        "prefix": {"type": "string", "description": "Key prefix before the session id; `sess:` for Redis by default."},
-    },
-    "additionalProperties": {"type": "string"},
-});
+
 schema!(Text as "Bytes" = {
     "description": "A string if the bytes are UTF-8, otherwise base64 in an object.",
     "oneOf": [

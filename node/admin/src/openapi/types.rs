@@ -87,9 +87,7 @@ responses! {
     PlainText => |_| json!({"200": content("OK", "text/plain", json!({"type": "string"}))}),
     Html => |_| json!({"200": content("OK", "text/html", json!({"type": "string"}))}),
     WebSocket => |_| json!({"101": {"description": "Switching to WebSocket."}}),
-    api::MigrationStatus => super::MigrationStatus::describe,
-    api::StoreStatus => super::StoreStatus::describe,
-    api::UnreadablePage => super::UnreadablePage::describe,
+
 }
 
 pub fn content(description: &str, media_type: &str, schema: Value) -> Value {

@@ -20,14 +20,16 @@ pub const WAIT_MAX: Duration = Duration::from_secs(2);
 /// The most addresses to remember.
 const ADDRESSES_MAX: usize = 10_000;
 
-/// Logins that were refused lately.
+/// Authentication failures in the last minute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "FailedLogins"))]
 pub struct Guesses {
     /// How many.
     pub count: u64,
-    /// The address with most of them; of IPv6 the network.
+    /// The address (for IPv6, the network) with the most failures.
+    #[cfg_attr(feature = "schema", schemars(with = "String"))]
     pub most_from: IpAddr,
-    /// How many came from there.
+    /// Failures from there.
     pub most: u64,
 }
 

@@ -134,39 +134,44 @@ impl Draft {
     }
 }
 
-/// A line of the log.
+/// An audit log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "AuditLine"))]
 pub struct Line {
-    /// When it was written, for people.
+    /// When it was written, as text.
     pub time: String,
-    /// The same in ms since the Unix epoch.
+    /// When it was written.
+    #[cfg_attr(feature = "schema", schemars(with = "crate::schemas::UnixMs"))]
     pub at: u64,
-    /// Its number. A node's lines are numbered from 1 without gaps.
+    /// Sequence number, from 1 without gaps on each node.
     pub seq: u64,
     /// The node that wrote it.
     pub node: String,
-    /// Who did it; `local` for somebody on the node's machine without a name, `node` for the node itself.
+    /// User name; `local` for a caller without a login, `node` for the node itself.
     pub who: String,
-    /// What that name may do.
+    /// The caller's role; empty if authentication failed.
     pub role: String,
-    /// The address from which it was done.
+    /// Client address.
     pub from: String,
-    /// What was done.
+    /// Stable action name, such as `session.revoke`.
     pub action: String,
-    /// What it concerned.
+    /// What was affected, by kind. Sessions and their users appear as keyed hashes.
+    #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, String>"))]
     pub target: Target,
-    /// How it ended.
+    /// `begun` is normally followed by a line with the result. `failed` may have been applied in part.
+    #[cfg_attr(feature = "schema", schemars(with = "crate::schemas::AuditLineOutcome"))]
     pub outcome: Outcome,
-    /// Why it did not end well.
+    /// Why it was refused or failed.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
-    /// How often it happened in the ten seconds before.
+    /// Occurrences in the preceding 10 s, if more than one.
     #[serde(default = "once", skip_serializing_if = "is_once")]
     pub count: u64,
-    /// The number of the line that said that it began.
+    /// `seq` of the matching `begun` line.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "u64"))]
     pub begun: Option<u64>,
-    /// The SHA-256 of the line before, with its line feed.
+    /// SHA-256 of the previous line, including its line feed.
     pub before: String,
 }
 

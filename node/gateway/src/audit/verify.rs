@@ -79,21 +79,23 @@ impl Checker {
 
 /// The result of a check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Report {
-    /// How many lines are in order.
+    /// Number of valid lines.
     pub lines: u64,
-    /// The number of the first one; 0 if there is none.
+    /// `seq` of the first line; 0 if there is none.
     pub first: u64,
-    /// When that was written; empty if there is no line.
+    /// When that line was written; empty if there is none.
     pub since: String,
-    /// The number of the last one.
+    /// `seq` of the last valid line.
     pub last: u64,
-    /// The SHA-256 of the last one. Noted elsewhere, it shows later that the log was not written anew.
+    /// SHA-256 of that line. Store it elsewhere to detect a rewritten log later.
     pub hash: String,
-    /// Whether the first one is the first of all, or follows what the log has removed itself.
+    /// Whether the first line is the first ever, or follows lines that the log itself removed.
     pub is_begin_known: bool,
-    /// The first line that is not in order, and why.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    /// The first invalid line and what is wrong with it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "String"))]
     pub flaw: Option<String>,
 }
 

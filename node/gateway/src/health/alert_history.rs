@@ -17,16 +17,19 @@ const BACK_WITHIN_MS: u64 = 60_000;
 /// How many alerts that are over are kept.
 const PAST_MAX: usize = 200;
 
-/// Something that is, or was, unwell.
+/// A failing health check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Finding"))]
 pub struct Alert {
     /// What, where and what mends it.
     #[serde(flatten)]
     pub finding: Finding,
-    /// Since when, in ms since the Unix epoch.
+    /// When it began.
+    #[cfg_attr(feature = "schema", schemars(with = "crate::schemas::UnixMs"))]
     pub began_at: u64,
-    /// Until when.
+    /// When it ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "crate::schemas::UnixMs"))]
     pub ended_at: Option<u64>,
 }
 

@@ -20,21 +20,22 @@ const CALLERS_MAX: usize = 10_000;
 const SAMPLES: usize = 10;
 const APART: Duration = Duration::from_millis(900);
 
-/// What comes from one address for one namespace.
+/// The load from one address on one namespace.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct CallerLoad {
-    /// Where it comes from.
+    /// Client address.
     pub address: String,
-    /// The user who has logged in there.
+    /// The authenticated user.
     pub user: Option<String>,
-    /// The namespace.
+    /// Namespace name.
     pub namespace: String,
-    /// Its open connections in the Redis protocol.
+    /// Open Redis connections.
     pub connections: u64,
-    /// Its requests a second.
+    /// Request rate.
     pub per_s: f64,
-    /// Those of them that may begin a session.
+    /// Rate of requests that may create a session.
     pub saves_per_s: f64,
 }
 

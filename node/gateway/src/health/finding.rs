@@ -24,20 +24,22 @@ impl Severity {
 
 /// Something that is unwell.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Finding {
-    /// How bad it is.
+    /// `critical`: sessions are unavailable, or will be within hours. `warning`: fix it before the next failure.
+    #[cfg_attr(feature = "schema", schemars(with = "crate::schemas::FindingSeverity"))]
     pub severity: Severity,
-    /// What it is, for programs: `node_down`, `no_leader` and so on.
+    /// Machine-readable name, such as `node_down` or `no_leader`.
     pub kind: String,
-    /// What is concerned, such as a node or a region.
+    /// What is affected, such as a node or region.
     pub about: String,
-    /// What is wrong, in a sentence.
+    /// The problem, in one sentence.
     #[serde(rename = "what")]
     pub problem: String,
-    /// The command that mends it, or the first one on the way there.
+    /// The command that fixes it, or the first step.
     #[serde(rename = "mend")]
     pub remedy: String,
-    /// The page of the manual that says more.
+    /// The page of the manual with details.
     #[serde(default)]
     pub runbook: String,
     /// Whether it tells of what has happened, so that nobody has to wait whether it passes by itself.

@@ -21,9 +21,10 @@ const LOOKS_APART: Duration = Duration::from_secs(1);
 /// How much of a user's or a field's name is told, in bytes.
 const NAME_BYTES_MAX: usize = 128;
 
-/// What has gone wrong at a node lately.
+/// Recent client errors at one node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ClientErrors"))]
 pub struct Troubles {
     /// Requests of the last ten seconds that got no answer.
     pub failed: Option<Failed>,
@@ -31,18 +32,20 @@ pub struct Troubles {
     pub guesses: Option<Guesses>,
     /// The latest save that was too large, if that was in the last five minutes.
     pub refused_save: Option<RefusedSave>,
-    /// How many requests a second waited for another region in the last minute, by reason.
+    /// Requests per second that waited for another region in the last minute, by reason.
     pub region_waits_per_s: BTreeMap<String, f64>,
 }
 
-/// Requests that got no answer.
+/// Requests that failed in the last 10 s.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "FailedRequests"))]
 pub struct Failed {
     /// How many.
     pub count: u64,
-    /// What the latest lacked.
+    /// What was unavailable for the latest one.
+    #[cfg_attr(feature = "schema", schemars(with = "crate::schemas::FailedRequestsCause"))]
     pub cause: Cause,
-    /// The same in words.
+    /// The same as text.
     pub why: String,
 }
 
@@ -63,16 +66,18 @@ pub enum Cause {
     Other,
 }
 
-/// A save that was too large.
+/// The latest save rejected as too large in the last five minutes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "OversizedSave"))]
 pub struct RefusedSave {
-    /// The namespace.
+    /// Namespace name.
     pub namespace: String,
-    /// Whose session it was, if that is known.
+    /// The session's user, if known.
     pub user: Option<String>,
     /// The size that the session would have had.
     pub bytes: u64,
-    /// Its largest fields with their sizes, as far as they have names.
+    /// Its largest named fields.
+    #[cfg_attr(feature = "schema", schemars(with = "Vec<crate::schemas::FieldSize>"))]
     pub largest: Vec<(String, u64)>,
 }
 

@@ -2,40 +2,47 @@
 
 use serde::{Deserialize, Serialize};
 
-/// An operation that took long.
+/// A slow operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct SlowOperation {
-    /// When it ended.
+    /// When it finished.
+    #[cfg_attr(feature = "schema", schemars(with = "crate::schemas::UnixMs"))]
     pub at: u64,
-    /// How long it took.
+    /// Duration.
     pub took_ms: u64,
     /// `redis`, `grpc` or `http`.
+    #[cfg_attr(feature = "schema", schemars(with = "crate::schemas::SlowOperationProtocol"))]
     pub protocol: String,
-    /// The command, call or path.
+    /// The command, method or path.
     pub operation: String,
-    /// The namespace, if the client was let into one.
+    /// Its namespace, if any.
     pub namespace: Option<String>,
-    /// `#` and the keyed hash of the session's id, if it was about one.
+    /// `#` and the keyed hash of the session id.
     pub session: Option<String>,
-    /// The client's address.
+    /// Client address.
     pub client: Option<String>,
-    /// For what it has waited, the longest first. What is missing it spent at this node.
+    /// Longest first. The remaining time was spent at this node.
     pub waits: Vec<Wait>,
-    /// The trace that it belongs to, if it was traced.
+    /// Trace id, if it was traced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "String"))]
     pub trace: Option<String>,
 }
 
-/// A time for which an operation has waited.
+/// Time spent waiting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Wait {
-    /// `disk`, `leader`, `turn`, `log`, `quorum`, `node`, `region`, `copies`, `old_store` or `room`.
+    /// See docs/tracing.md.
+    #[cfg_attr(feature = "schema", schemars(with = "crate::schemas::WaitReason"))]
     pub reason: String,
-    /// The node where that was, or which was waited for; its number if its name is not known.
+    /// The node that waited or was waited for; its id if the name is unknown.
     pub node: String,
     /// That node's region, if it is another one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "String"))]
     pub region: Option<String>,
-    /// How long.
+    /// Duration.
     pub ms: u64,
 }
