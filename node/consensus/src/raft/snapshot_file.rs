@@ -8,8 +8,8 @@ use super::{
 };
 use bytes::Buf;
 use sojourn_storage::{
-    engine::Visit,
-    env::{Disk, DiskFile, GivingWay},
+    engine::{Visit, blocking},
+    env::{Disk, DiskFile, Env, GivingWay},
 };
 use std::{
     io,
@@ -56,7 +56,7 @@ impl SnapshotFile {
     /// # Errors
     /// The error of the disk.
     pub fn remove(self, mut giving_way: GivingWay) -> io::Result<()> {
-        self.disk.remove(&self.path)?;
+        remove_if_present(&*self.disk, &self.path)?;
         // A file system that frees a large file at once holds up all syncs meanwhile: 0.2 s for 256 MiB on ext4 with `discard`.
         if Arc::strong_count(&self.file) == 1 {
             for steps in (1..self.length / SYNC_BYTES).rev() {
@@ -65,6 +65,12 @@ impl SnapshotFile {
             }
         }
         Ok(())
+    }
+
+    /// Verifies the checksum of the whole file.
+    pub(super) async fn verify(&self, env: &Env) -> io::Result<()> {
+        let file = self.clone();
+        blocking(env, "snapshot-verify", async move { SnapshotReader::open(&file).map(drop) }).await
     }
 
     /// The file's name, which is the same on sender and receiver.
@@ -237,8 +243,13 @@ fn gather(left: u64) -> usize {
     usize::try_from(left).map_or(GATHER_BYTES, |left| left.min(GATHER_BYTES))
 }
 
+/// A snapshot can be made again, so one that has gone missing is no reason to stop the node.
+pub(super) fn remove_if_present(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+    disk.remove(path).or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
 fn damaged(file: &SnapshotFile, what: &str) -> io::Error {
-    let text = format!("the received snapshot {} is {what}; it will be requested again", file.name());
+    let text = format!("the snapshot {} is {what}", file.name());
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 

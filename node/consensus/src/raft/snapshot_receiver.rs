@@ -4,7 +4,7 @@
 
 use super::{
     snapshot::PieceHead,
-    snapshot_file::{SYNC_BYTES, SnapshotFile},
+    snapshot_file::{SYNC_BYTES, SnapshotFile, remove_if_present},
 };
 use bytes::Bytes;
 use sojourn_storage::{
@@ -54,7 +54,7 @@ impl SnapshotReceiver {
     /// Stores a piece. Returns the offset at which to continue, or the complete snapshot.
     ///
     /// # Errors
-    /// The error of the disk. Names that contain a path are refused.
+    /// The error of the disk, or the snapshot is corrupt. Names that contain a path are refused.
     pub async fn take(&mut self, head: &PieceHead, piece: Bytes) -> io::Result<Result<SnapshotFile, u64>> {
         if head.name.is_empty() || head.name.contains(['/', '\\']) || head.name.starts_with('.') {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "invalid snapshot name"));
@@ -76,7 +76,14 @@ impl SnapshotReceiver {
             return Ok(Err(next));
         }
         self.partial = None;
-        self.complete(partial, head.length).await.map(Ok)
+        let file = self.complete(partial, head.length).await?;
+        // Before Raft sees it: a snapshot that Raft has accepted and that cannot be installed stops the node.
+        if let Err(error) = file.verify(&self.env).await {
+            tracing::warn!(%error, "rejected a received snapshot; the leader will send it again");
+            self.remove(file).await?;
+            return Err(error);
+        }
+        Ok(Ok(file))
     }
 
     /// Deletes a complete snapshot.
@@ -93,7 +100,7 @@ impl SnapshotReceiver {
     /// # Errors
     /// The error of the disk.
     pub fn give_up(&mut self) -> io::Result<()> {
-        self.partial.take().map_or(Ok(()), |given_up| self.env.disk.remove(&given_up.path))
+        self.partial.take().map_or(Ok(()), |given_up| remove_if_present(&*self.env.disk, &given_up.path))
     }
 
     fn begin(&mut self, name: &str) -> io::Result<Partial> {

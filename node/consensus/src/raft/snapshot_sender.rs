@@ -121,10 +121,27 @@ impl SnapshotSender {
         Ok((meta, made))
     }
 
-    /// Reads the piece of the file at `offset`.
+    /// Reads the piece of the file at `offset`. A corrupt file is discarded, so that the next attempt builds a new one.
     pub async fn piece(&self, file: &SnapshotFile, offset: u64) -> io::Result<Vec<u8>> {
-        let file = file.clone();
-        blocking(&self.env, "snapshot-send", async move { file.read(offset, PIECE_BYTES) }).await
+        let piece = self.checked_piece(file, offset).await;
+        if let Err(error) = &piece {
+            tracing::warn!(group = self.group, %error, "discarding an unusable snapshot; it will be built again");
+            let mut current = self.file.lock().await;
+            if current.as_ref().is_some_and(|current| current.name() == file.name()) {
+                self.remove(&mut current).await?;
+            }
+        }
+        piece
+    }
+
+    /// Verifies the file before its last piece leaves. That also protects receivers of earlier releases, which stop on corruption.
+    async fn checked_piece(&self, file: &SnapshotFile, offset: u64) -> io::Result<Vec<u8>> {
+        let source = file.clone();
+        let piece = blocking(&self.env, "snapshot-send", async move { source.read(offset, PIECE_BYTES) }).await?;
+        if piece.len() < PIECE_BYTES || offset + piece.len() as u64 >= file.length() {
+            file.verify(&self.env).await?;
+        }
+        Ok(piece)
     }
 
     /// Removes the file after a complete transfer, unless another transfer is in progress.

@@ -10,6 +10,7 @@ use crate::raft::{
     types::{Types, Vote, encode},
 };
 use openraft::{RaftLogReader, alias::SnapshotOf, raft::AppendEntriesRequest};
+use sojourn_storage::env::Disk;
 use std::{
     collections::BTreeSet,
     sync::atomic::{AtomicBool, Ordering},
@@ -170,4 +171,48 @@ async fn a_snapshot_does_not_overtake_heartbeats_that_wait_for_an_earlier_one() 
     let body = [&(head.len() as u32).to_le_bytes()[..], &head, &file.read(0, 1 << 20).expect("all of it")].concat();
     take_piece(follower, body.into()).await.expect("installed");
     assert_eq!(follower.machine().0.lock().len(), 6);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_damaged_snapshot_is_rejected_and_built_again() {
+    for damage in ["flipped", "truncated", "missing"] {
+        let (network, disks, mut nodes) = three(25, 1000).await;
+        let disk = |id: NodeId| &disks[id.0 as usize - 1];
+        let [leader, behind, _] = roles(&nodes).await;
+        stop(&network, &mut nodes, behind).await;
+        for number in 1..=30 {
+            write(&nodes, number).await;
+        }
+        let leading = group(&nodes, leader);
+        // The second one purges what the first has saved.
+        for _ in 0..2 {
+            leading.save().await.expect("saved");
+            sleep(Duration::from_secs(3)).await;
+        }
+        let Snapshot::Promised(sender) = leading.checkpointer.checkpoint().snapshot else { panic!("a promise") };
+        let (meta, file) = sender.file(leading.checkpointer.applied_id()).await.expect("a file");
+        let path = std::path::Path::new("/snapshots").join(file.name());
+        let mut flipped = file.read(0, 1 << 20).expect("all of it");
+        flipped[file.length() as usize - 12] ^= 4;
+        let opened = disk(leader).open(&path, false).expect("it exists");
+        let damaged = match damage {
+            "flipped" => opened.write_at(0, &flipped),
+            "truncated" => opened.set_length(20),
+            _ => disk(leader).remove(&path),
+        };
+        damaged.expect("damaged");
+
+        // As from an earlier release, which does not verify what it sends.
+        let head =
+            PieceHead { vote: leading.metrics().vote, meta, name: file.name(), length: file.length(), offset: 0 };
+        let head = encode(&head).expect("a head");
+        let body = [&(head.len() as u32).to_le_bytes()[..], &head, &flipped].concat();
+        nodes.push(start(&network, disk(behind), behind.0, 1000).await);
+        let refusal = take_piece(group(&nodes, behind), body.into()).await.expect_err("rejected");
+        assert!(refusal.to_string().contains("checksum mismatch"), "{refusal}");
+
+        all_have(&nodes, 30).await;
+        sleep(Duration::from_secs(1)).await;
+        assert!(disks.iter().all(|disk| disk.list("/snapshots".as_ref()).expect("listed").is_empty()), "{damage}");
+    }
 }
