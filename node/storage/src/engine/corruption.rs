@@ -30,6 +30,7 @@ pub(super) fn checked<T>(alarm: &CorruptionAlarm, read: impl FnOnce() -> fjall::
     let what = match result {
         Ok(Ok(value)) => return Ok(value),
         Ok(Err(error)) if !is_corruption(&error) => return Err(io_error(error)),
+        Ok(Err(Error::Io(error))) => error.to_string(),
         Ok(Err(error)) => error.to_string(),
         Err(_panic) => "a file cannot be decoded".to_owned(),
     };
@@ -38,9 +39,12 @@ pub(super) fn checked<T>(alarm: &CorruptionAlarm, read: impl FnOnce() -> fjall::
     Err(io::Error::new(ErrorKind::InvalidData, what))
 }
 
-/// Whether new files would help. A missing file and an unreadable sector count; a lack of resources or permissions does not.
+/// Whether new files would help. A missing file and an unreadable sector count; an unknown version or a lack of
+/// resources or permissions does not.
 fn is_corruption(error: &Error) -> bool {
     match error {
+        Error::Io(error) if error.kind() == ErrorKind::Unsupported => false,
+        Error::InvalidVersion(Some(_)) | Error::Storage(LsmError::InvalidVersion(_)) => false,
         Error::Io(error) | Error::Storage(LsmError::Io(error)) => Errno::from_io_error(error)
             .is_none_or(|errno| [Errno::IO, Errno::NOENT, Errno::EXIST, Errno::INVAL].contains(&errno)),
         Error::Locked | Error::Poisoned | Error::KeyspaceDeleted => false,
@@ -88,7 +92,6 @@ mod tests {
         Ok(rows)
     }
 
-    /// An empty group is safe too: it is replayed from the log, or found to be behind it.
     #[test]
     fn corruption_of_any_file_raises_the_alarm_or_changes_no_row() {
         let original = tempfile::tempdir().expect("a directory");
@@ -119,8 +122,19 @@ mod tests {
                     bytes.inspect(|bytes| fs::write(path, bytes).expect("written"));
                 }
                 match content(copy.path(), &alarm) {
-                    Ok(rows) => assert!(rows == right || rows.is_empty(), "{victim:?}, damage {number}"),
+                    Ok(rows) => assert!(rows == right, "{victim:?}, damage {number}"),
+                    Err(error) if error.kind() == ErrorKind::Unsupported => {
+                        assert!(victim.ends_with("version") && alarm.reason().is_none())
+                    }
                     Err(error) => assert!(alarm.reason().is_some(), "{victim:?}, damage {number}: {error}"),
+                }
+                let has_data =
+                    |file: &Path| file.parent().is_some_and(|it| it.ends_with("tables") || it.ends_with("blobs"));
+                for (_, file) in
+                    all.iter().filter(|(_, file)| alarm.reason().is_some() && file != victim && has_data(file))
+                {
+                    let kept = copy.path().join(file.strip_prefix(original.path()).expect("inside")).exists();
+                    assert!(kept, "{victim:?}, damage {number}: {file:?} was deleted");
                 }
                 raised += u32::from(alarm.reason().is_some());
             }
@@ -135,5 +149,20 @@ mod tests {
             assert!(checked::<()>(&alarm, || Err(Error::Io(errno.into()))).is_err());
         }
         assert_eq!(alarm.reason(), None);
+    }
+
+    #[test]
+    fn an_interrupted_deletion_and_an_unknown_version_are_no_corruption() {
+        let (directory, alarm) = (tempfile::tempdir().expect("a directory"), CorruptionAlarm::default());
+        let engine = FjallEngine::open(directory.path(), alarm.clone()).expect("an engine");
+        block_on(engine.write(1, vec![(vec![1], Some(vec![2]))])).expect("written");
+        engine.close();
+        let tables = directory.path().join("keyspaces/9/tables");
+        fs::create_dir_all(&tables).and_then(|()| fs::write(tables.join("1"), "rows")).expect("written");
+        assert_eq!(content(directory.path(), &alarm).expect("readable").len(), 1);
+
+        fs::write(directory.path().join("version"), b"FJL\x04").expect("written");
+        let error = content(directory.path(), &alarm).expect_err("unknown").to_string();
+        assert!(error.contains("version 4") && alarm.reason().is_none(), "{error}");
     }
 }

@@ -17,6 +17,7 @@
 use super::{
     Engine, KEY_FIRST_BYTE_MAX, Replacement, Row, Rows, View, Visit,
     corruption::{checked, io_error},
+    preflight,
 };
 use crate::{env::CorruptionAlarm, log::GroupId};
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, KvSeparationOptions, PersistMode, Readable, Snapshot};
@@ -126,7 +127,12 @@ impl Open {
     fn at(directory: &Path) -> fjall::Result<Self> {
         // Backups often leave lock files out.
         if directory.is_dir() {
-            fs::OpenOptions::new().write(true).create(true).truncate(false).open(directory.join(LOCK_FILE))?;
+            let lock =
+                fs::OpenOptions::new().write(true).create(true).truncate(false).open(directory.join(LOCK_FILE))?;
+            // Otherwise the files are in use, which fjall reports.
+            if lock.try_lock().is_ok() {
+                preflight::check(directory)?;
+            }
         }
         let database = Database::builder(directory)
             .cache_size(CACHE_BYTES)

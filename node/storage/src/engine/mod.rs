@@ -10,6 +10,7 @@ mod files;
 mod fjall;
 mod memory_budget;
 mod open;
+mod preflight;
 mod readers;
 #[cfg(test)]
 mod tests;

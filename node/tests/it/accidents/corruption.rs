@@ -133,11 +133,14 @@ fn damage(data_dir: &Path, rng: &mut StdRng) -> Option<String> {
         kinds.entry(kind).or_default().push(file);
     }
     let kinds = Vec::from_iter(kinds);
-    // Those with sessions twice.
-    let weight =
-        |(kind, _): &(String, _)| 1 + u32::from(["log/", "tables", "blobs"].iter().any(|part| kind.contains(part)));
+    // Those with sessions, and the metadata that locates them, twice.
+    let favoured = ["log/", "tables", "blobs", "current", "/v", "control"];
+    let weight = |(kind, _): &(String, _)| 1 + u32::from(favoured.iter().any(|part| kind.contains(part)));
     let (kind, files) = kinds.choose_weighted(rng, weight).ok()?;
-    let path = files.choose(rng)?;
+    damage_file(files.choose(rng)?, rng).map(|how| format!("{kind} {how}"))
+}
+
+fn damage_file(path: &Path, rng: &mut StdRng) -> Option<&'static str> {
     let bytes = fs::read(path).ok()?;
     let used = Vec::from_iter(bytes.chunks(512).enumerate().filter(|(_, sector)| *sector != [0; 512]));
     let (sector, content) = used.choose(rng).filter(|_| bytes.len() < 1 << 20 || used.len() > 1)?;
@@ -146,9 +149,11 @@ fn damage(data_dir: &Path, rng: &mut StdRng) -> Option<String> {
     let (how, done) = match rng.random_range(0..4) {
         0 => ("removed", fs::remove_file(path)),
         1 => ("truncated", file.set_len(at as u64)),
+        // That makes an unknown version, which is left to the operator.
+        _ if path.ends_with("engine/version") && at == 3 => return None,
         _ => ("flipped", file.write_all_at(&[bytes[at] ^ 1 << rng.random_range(0..8)], at as u64)),
     };
-    done.ok().map(|()| format!("{kind} {how}"))
+    done.ok().map(|()| how)
 }
 
 fn corrupt_under_load(rounds: u64, seed: u64) {
@@ -221,4 +226,49 @@ fn check_all(workload: &mut Workload) {
 fn random_corruptions_under_load_give_no_wrong_answer_and_lose_no_write() {
     let number = |name, default| env::var(name).map_or(default, |number| number.parse().expect("a number"));
     corrupt_under_load(number("CORRUPTIONS", 200), number("SEED", 1));
+}
+
+/// Snapshot files exist only during a transfer, and the control file only with several regions.
+#[test]
+#[ignore = "fills the log: run by .ci/full"]
+fn random_corruptions_of_snapshots_and_control_files_stop_no_node() {
+    let mut rng = StdRng::seed_from_u64(env::var("SEED").map_or(1, |seed| seed.parse().expect("a number")));
+    let world = crate::spec("na,eu", 1).dev();
+    assert_eq!(world.answer_at(eu(0), "SET sess:eu 1"), "+OK");
+    for _ in 0..4 {
+        let control = world.data_dir.join("na-0/control");
+        until("the control file is written", || fs::metadata(&control).is_ok_and(|file| file.len() > 0));
+        world.dev(&["kill", "na-0"]).done();
+        eprintln!("control {}", damage_file(&control, &mut rng).expect("damaged"));
+        world.dev(&["start", "na-0"]).done();
+        assert_eq!(world.answer_at(na(0), "GET sess:eu"), "1");
+    }
+    drop(world);
+
+    let world = crate::spec("na", 1).set("limits.log_bytes_max", "256MiB").dev();
+    let value = "v".repeat(40_000);
+    for _ in 0..20 {
+        let requests = String::from_iter((0..250).map(|number| format!("SET sess:{number} {value}\r\n")));
+        assert!(world.send(na(0), &requests).take(250).all(|answer| answer == "+OK"));
+    }
+    world.done(&["cluster", "rebalance", "--limit", "2MiB"]);
+    let _joined = [1, 2].map(|position| world.regions()[0].join(position, &[]).expect("started"));
+    let mut damaged = Vec::new();
+    until("three snapshot files are damaged", || {
+        let is_snapshot =
+            |file: &PathBuf| file.parent().is_some_and(|it| it.ends_with("snapshots")) && !damaged.contains(file);
+        if let Some(file) = Vec::from_iter(files(&world.data_dir).into_iter().filter(is_snapshot)).choose(&mut rng)
+            && let Some(how) = damage_file(file, &mut rng)
+        {
+            eprintln!("{} {how}", file.display());
+            damaged.push(file.clone());
+        }
+        damaged.len() == 3
+    });
+    world.done(&["cluster", "rebalance", "--limit", "0"]);
+    for node in [1, 2] {
+        let_serve(&world, node);
+        assert_eq!(world.answer_at(na(node), "GET sess:7"), value);
+        assert_eq!(metric(&world, node, "last_rebuild_timestamp_seconds"), Some(0.0));
+    }
 }
