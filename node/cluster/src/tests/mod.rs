@@ -17,6 +17,7 @@ pub(crate) mod mint_keys;
 pub(crate) mod missed_rollbacks;
 mod missing_ids;
 pub(crate) mod rebalance;
+mod rebuilds;
 pub(crate) mod revocations;
 pub(crate) mod slots;
 pub(crate) mod turns;

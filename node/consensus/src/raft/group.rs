@@ -3,6 +3,7 @@
 use super::{
     calls::{self, Core},
     checkpointer::{Checkpointer, NO_ROOM_PAUSE},
+    log_reversion::LogReversions,
     log_store::{LogStore, durable},
     log_times::LogTimes,
     network::Link,
@@ -31,10 +32,10 @@ use sojourn_storage::{
     env::{halt, spawn},
     log::{GroupId, Log},
 };
-use std::pin::pin;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io, mem,
+    pin::pin,
     sync::{
         Arc, Weak,
         atomic::{AtomicBool, Ordering},
@@ -57,6 +58,7 @@ pub struct RunningGroup<M: Machine> {
     /// Voters that did not answer in time when they were last asked. They are asked after the others.
     pub(super) late: parking_lot::Mutex<BTreeSet<NodeId>>,
     pub(super) vote_history: VoteHistory,
+    pub(super) reversions: Arc<LogReversions>,
     incoming: Mutex<SnapshotReceiver>,
     /// See [`Group::append_gate`].
     append_gate: Arc<RwLock<()>>,
@@ -80,6 +82,7 @@ impl<M: Machine> RunningGroup<M> {
         let vote_history = VoteHistory::new(parts.env.clock.clone());
         let keeper = Arc::new(Checkpointer::open(&parts, machine).await?);
         let link = Link::own(&parts, keeper.pace.clone());
+        let reversions = link.reversions.clone();
         let GroupParts { node, group, log, rpc, env, snapshots, options, .. } = parts;
         check_whole(group, keeper.applied_id().map_or(0, |id| id.index), &log)
             .inspect_err(|error| env.corruption.raise(error))?;
@@ -99,6 +102,7 @@ impl<M: Machine> RunningGroup<M> {
             rpc,
             late: Default::default(),
             vote_history,
+            reversions,
             confirms_by_position: env.planted_bugs.has(Bug::ReadsConfirmedByPosition),
             incoming: Mutex::new(SnapshotReceiver::new(env, snapshots)),
             append_gate: Arc::default(),
@@ -109,6 +113,7 @@ impl<M: Machine> RunningGroup<M> {
             has_all: AtomicBool::new(has_all),
             may_lead: AtomicBool::new(true),
         });
+        running.reversions.group.get_or_init(|| Arc::<Self>::downgrade(&running));
         drop(spawn(run_keeper(Arc::downgrade(&running))));
         if !has_all {
             drop(spawn(catch_up(Arc::downgrade(&running), past.last, running.raft.metrics())));

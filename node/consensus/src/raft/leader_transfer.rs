@@ -136,7 +136,7 @@ impl<M: Machine> RunningGroup<M> {
 /// A leader of openraft that has begun to hand over sends nothing any more, and never stands for election. If no other voter can be
 /// elected, because it is down, lacks entries or has a wrong clock, the group would be without a leader for good. A vote for the heir in
 /// the next term makes a follower of it. That elects nobody: the heir has to ask for the vote itself, with the log that it has.
-async fn step_down(raft: Core, term: u64, heir: NodeId, after: Duration) {
+pub(super) async fn step_down(raft: Core, term: u64, heir: NodeId, after: Duration) {
     tokio::time::sleep(after).await;
     let still_leads = raft.is_leader() && raft.metrics().borrow_watched().current_term == term;
     if still_leads {

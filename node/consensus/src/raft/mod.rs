@@ -12,6 +12,7 @@ mod group;
 mod group_status;
 mod leader_replacement;
 mod leader_transfer;
+mod log_reversion;
 mod log_store;
 mod log_times;
 mod logged_state;

@@ -3,6 +3,7 @@
 
 use super::{
     append_pacing::{AppendPacing, PacedAppends},
+    log_reversion::LogReversions,
     options::GroupParts,
     snapshot::Snapshot,
     types::{LogId, Types, Vote, decode, decode_entry, malformed, payload, put_entry_head},
@@ -16,8 +17,8 @@ use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::RPCOption,
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-        TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
+        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -55,6 +56,7 @@ pub struct Link {
     pub(super) rpc: Rpc,
     pub(super) group: GroupId,
     pub(super) target: NodeId,
+    pub(super) reversions: Arc<LogReversions>,
     pace: Arc<AppendPacing>,
     commit_news_delay: Duration,
     append_timeout: Duration,
@@ -72,7 +74,15 @@ impl Link {
     /// The link to this replica itself. It carries nothing: openraft makes those to the others from it.
     pub(super) fn own(GroupParts { node, group, rpc, options, .. }: &GroupParts, pace: Arc<AppendPacing>) -> Self {
         let (commit_news_delay, append_timeout) = (options.commit_news_delay, options.append_timeout());
-        Self { rpc: rpc.clone(), group: *group, target: *node, pace, commit_news_delay, append_timeout }
+        Self {
+            rpc: rpc.clone(),
+            group: *group,
+            target: *node,
+            reversions: Arc::default(),
+            pace,
+            commit_news_delay,
+            append_timeout,
+        }
     }
 
     fn append(
@@ -84,9 +94,18 @@ impl Link {
         }
         let call = Encoded::new(self.group, request)
             .map(|body| self.rpc.call(self.target, Lane::Fast, service::APPEND, &body.parts(), self.append_timeout));
+        let (group, target, vote, previous) = (self.group, self.target, request.vote, request.prev_log_id);
+        // Checked before sending: a conflict that a later acknowledgement overtakes is no reversion.
+        let reversions = self.reversions.is_acknowledged(target, vote, previous).then(|| self.reversions.clone());
         async move {
             let body = call.map_err(|error| network_error(&error))?.await.map_err(rpc_error)?;
-            decode(&body).map_err(|error| network_error(&error))
+            let answer: StreamAppendResult<Types> = decode(&body).map_err(|error| network_error(&error))?;
+            if let (Err(StreamAppendError::Conflict(_)), Some(reversions)) = (&answer, reversions)
+                && !Box::pin(reversions.accept(group, target, vote)).await
+            {
+                return Err(rpc_error(CallError::Refused("the follower lost acknowledged entries".to_owned())));
+            }
+            Ok(answer)
         }
     }
 

@@ -116,8 +116,8 @@ impl GroupOptions {
             // are on its own disk, so after a crash it could assign an index that followers already have to a
             // different entry.
             enable_leader_restore: Some(false),
-            // A rebuilt replica has lost entries that it had acknowledged. In a simulation, that can only be a bug.
-            allow_log_reversion: Some(!sojourn_storage::env::tasks::is_simulated()),
+            // `LogReversions` allows it for a rebuild.
+            allow_log_reversion: Some(false),
             enable_elect: may_lead,
             backoff: "50ms".to_owned(),
             ..Config::default()

@@ -57,6 +57,7 @@ impl<M: Machine> RunningGroup<M> {
         let vote = Some(self.metrics().vote);
         let last = last_id(&LogStore::new(self.log.group(self.group)), &self.checkpointer).map_err(|_| NO_LEADER)?;
         let tombstone = encode(&ReplicaTombstone { vote, last }).map_err(|_| NO_LEADER)?.into();
+        self.reversions.allow(node, term);
         (self.leading_term() == Some(term)).then_some(RebuildMark { group: self.group, tombstone }).ok_or(NO_LEADER)
     }
 }

@@ -216,3 +216,21 @@ async fn a_damaged_snapshot_is_rejected_and_built_again() {
         assert!(disks.iter().all(|disk| disk.list("/snapshots".as_ref()).expect("listed").is_empty()), "{damage}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_a_rebuilt_follower_may_lose_entries_within_a_term() {
+    for is_rebuilt in [true, false] {
+        let (network, _disks, mut nodes) = three(26, 1000).await;
+        let [leader, emptied, _] = roles(&nodes).await;
+        let (term, empty) = (group(&nodes, leader).leading_term(), SimulatedDisk::new(7));
+        stop(&network, &mut nodes, emptied).await;
+        if is_rebuilt {
+            let mark = group(&nodes, leader).rebuild_mark(emptied).await.expect("a mark");
+            mark.store(&engine_on(&empty)).await.expect("stored");
+        }
+        write(&nodes, 1).await;
+        nodes.push(start(&network, &empty, emptied.0, 1000).await);
+        all_have(&nodes, 1).await;
+        assert_eq!(group(&nodes, leader).leading_term() == term, is_rebuilt);
+    }
+}
