@@ -1,6 +1,7 @@
 //! What operators may do with a region, from any of its nodes.
 
 pub mod rebalance;
+pub(crate) mod restore;
 pub mod session_move;
 pub mod session_trace;
 

@@ -2,6 +2,7 @@
 
 use super::{RegionNode, server::RemoteServer};
 use crate::{
+    admin::restore,
     cleanup::{residency::ResidencyEnforcement, tombstones::TombstoneCollector},
     control::{Control, ControlOptions, namespaces::NamespaceSync},
     failover::{self, driver::Driver},
@@ -182,6 +183,7 @@ impl WorldConnector {
         node.codec.serve_remote(&mut handlers);
         node.mint_keys.serve_remote(&mut handlers);
         node.operator.serve_remote(&mut handlers);
+        restore::serve_remote(&node.codec, &mut handlers);
         revocations::serve_remote(&node.store, &mut handlers);
         Arc::new(RemoteRequests { store: node.store.clone() }).serve_remote(&mut handlers);
         let sender = StreamSender::new(node.host.clone(), node.store.route.clone(), self.peers(node), self.bounds);

@@ -107,3 +107,6 @@ pub const MIGRATING_READ: Call<Checked<(Key, Projection)>, Fallible<Answer>> = C
 
 /// The same for [`WRITE`].
 pub const MIGRATING_WRITE: Call<Versioned<Vec<Command>>, Versioned<Vec<WireResult<Outcome>>>> = Call::new(62).since(12);
+
+/// Sessions from a backup, for the region that was their home to create.
+pub const RESTORE: Call<Versioned<Vec<Command>>, Versioned<Vec<WireResult<Outcome>>>> = Call::new(90).since(13);

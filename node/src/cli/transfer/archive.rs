@@ -49,6 +49,9 @@ pub enum Block {
         sealed: bool,
         /// The sessions.
         sessions: Vec<PortableSession>,
+        /// The home region of each. Earlier releases recorded none.
+        #[serde(default)]
+        homes: Vec<String>,
     },
     /// Some of the revocations that were known when all sessions had been read.
     Revocations(Vec<Revoked>),
@@ -254,7 +257,7 @@ mod tests {
         let session: PortableSession = serde_json::from_str(r#"{"id":"a","value":"v"}"#).expect("a session");
         let revoked = Revoked { namespace: "shop".to_owned(), user: b"7".as_slice().into(), revocation_epoch: 2 };
         let sessions = vec![session.clone(), session];
-        let sessions = Block::Sessions { namespace: "shop".to_owned(), sealed: true, sessions };
+        let sessions = Block::Sessions { namespace: "shop".to_owned(), sealed: true, sessions, homes: Vec::new() };
         vec![sessions, Block::Revocations(vec![revoked])]
     }
 

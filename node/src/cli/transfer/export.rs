@@ -43,7 +43,7 @@ pub async fn run(args: ExportArgs) -> anyhow::Result<()> {
     tell_of_moves(&client, |name| name == namespace).await;
     let mut file = to.as_deref().map(PrivateFile::create).transpose()?;
     let (mut progress, mut exported) = (Progress::new(quiet), 0);
-    let staying = export_all(&client, &namespace, (false, area.clone()), |sessions| {
+    let staying = export_all(&client, &namespace, (false, area.clone()), |sessions, _homes| {
         let lines = lines(&sessions)?;
         match &mut file {
             Some(file) => file.write_all(&lines)?,

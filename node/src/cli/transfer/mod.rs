@@ -115,16 +115,16 @@ async fn export_all(
     client: &Client,
     namespace: &str,
     (sealed, area): (bool, Option<String>),
-    mut take: impl FnMut(Vec<PortableSession>) -> anyhow::Result<()>,
+    mut take: impl FnMut(Vec<PortableSession>, Vec<String>) -> anyhow::Result<()>,
 ) -> anyhow::Result<Option<AreaOfNode>> {
     let mut request = ExportSessions { namespace: namespace.to_owned(), limit: None, from: None, sealed, area };
     let mut staying = None;
     loop {
-        let ExportedSessions { mut sessions, next, area } =
+        let ExportedSessions { mut sessions, homes, next, area } =
             repeated(async || client.call(operations::export_sessions(&request)).await).await?;
         sessions.iter_mut().for_each(|session| session.area = area.as_ref().map(|area| area.name.clone()));
         staying = area.or(staying);
-        take(sessions)?;
+        take(sessions, homes)?;
         match next {
             Some(next) => request.from = Some(next),
             None => return Ok(staying),
@@ -132,10 +132,10 @@ async fn export_all(
     }
 }
 
-/// Says at once what would not pass by itself, such as an upgrade that has not ended. Returns the area of the node.
-async fn check_importing(client: &Client) -> anyhow::Result<Option<AreaOfNode>> {
+/// Says at once what would not pass by itself, such as an upgrade that has not ended. Returns what the node says of itself.
+async fn check_importing(client: &Client) -> anyhow::Result<Imported> {
     let nothing = ImportSessions { namespace: "default".to_owned(), ..ImportSessions::default() };
-    Ok(client.call(operations::import_sessions(&nothing)).await?.area)
+    client.call(operations::import_sessions(&nothing)).await
 }
 
 /// Writes pages of sessions, `at_once` at a time, and hands over what became of each, in order, with what belongs to it.

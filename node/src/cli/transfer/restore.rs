@@ -15,7 +15,9 @@ use crate::cli::{
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use sojourn_admin::{
-    api::{AreaOfNode, BackupHead, Change, Create, ImportSessions, Namespace, Namespaces, PortableSession, Text},
+    api::{
+        AreaOfNode, BackupHead, Change, Create, ImportSessions, Imported, Namespace, Namespaces, PortableSession, Text,
+    },
     operations,
 };
 use sojourn_core::policy::{Consistency, Policy};
@@ -70,7 +72,7 @@ pub async fn run(args: RestoreArgs) -> anyhow::Result<()> {
     let mut namespaces: Vec<Create> =
         head.namespaces.iter().filter(|known| wanted(&known.namespace)).cloned().collect();
     ensure!(!namespaces.is_empty(), "the backup has no such namespace; `sojourn backup verify` lists its namespaces");
-    let here = check_importing(&client).await?;
+    let Imported { area: here, keeps_homes, .. } = check_importing(&client).await?;
     if !leave_area {
         check_area(&head, &namespaces, here.as_ref())?;
     } else if here.is_none() {
@@ -91,11 +93,18 @@ pub async fn run(args: RestoreArgs) -> anyhow::Result<()> {
     let (_, archive) = Reader::open(&file)?;
     let mut done = 0;
     let pages = archive.filter_map(|block| match block {
-        Ok(Block::Sessions { namespace, sealed, sessions }) if wanted(&namespace) => {
+        Ok(Block::Sessions { namespace, sealed, sessions, homes }) if wanted(&namespace) => {
             let number = sessions.len() as u64;
+            // Nodes of earlier releases reject a request with homes.
+            let ids = sessions.iter().filter(|_| keeps_homes).map(|session| session.id.clone());
+            let home_of = BTreeMap::from_iter(ids.zip(homes));
             let sessions = not_revoked(&epochs, &namespace, sessions);
+            let homes = sessions.iter().map_while(|session| home_of.get(&session.id).cloned()).collect();
             left_out += number - sessions.len() as u64;
-            Some(Ok((ImportSessions { namespace, replace: false, undelete, sealed, leave_area, sessions }, number)))
+            Some(Ok((
+                ImportSessions { namespace, replace: false, undelete, sealed, leave_area, sessions, homes },
+                number,
+            )))
         }
         Ok(_other) => None,
         Err(error) => Some(Err(error)),

@@ -26,7 +26,7 @@ pub struct Tally {
 impl Tally {
     /// Adds what became of a page.
     pub fn add(&mut self, imported: &Imported) {
-        let Imported { written, present, ended, rejected, deleted, area: _ } = imported;
+        let Imported { written, present, ended, rejected, deleted, keeps_homes: _, area: _ } = imported;
         self.written += written;
         self.present += present;
         self.deleted += deleted;

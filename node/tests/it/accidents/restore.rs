@@ -3,7 +3,7 @@
 use super::follow_all;
 use sojourn_test_kit::{
     Launch, Said,
-    cluster::{Cluster, na},
+    cluster::{Cluster, eu, na},
     free_ports, required, said,
     servers::Server,
     until,
@@ -22,6 +22,23 @@ fn the_runbook_undoes_a_flushall() {
     assert_eq!(world.answer_at(na(0), "FLUSHALL"), "+OK");
     follow_all(&world, "deleted.md");
     assert_eq!(world.answer_at(na(0), "GET sess:1"), "kept");
+}
+
+#[test]
+fn a_restore_keeps_the_home_regions_that_exist() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("backup").display().to_string();
+    let old = crate::spec("na,eu,apac", 1).dev();
+    for (port, id) in [(na(0), "na"), (eu(0), "eu"), (eu(0) + 100, "apac")] {
+        assert_eq!(old.answer_at(port, &format!("SET {id} 1 EX 3600")), "+OK");
+    }
+    old.wait_for_count(na(0), 3);
+    old.done(&["backup", &file]);
+    drop(old);
+    // apac has the number that eu had.
+    let new = crate::spec("na,apac", 1).dev();
+    new.run(&["restore", &file, "--accept-revived"]).reports(0, &["Restored 3 sessions"]);
+    assert_eq!(["na", "eu", "apac"].map(|id| new.json(&["session", "get", id])["home"].clone()), ["na", "na", "apac"]);
 }
 
 /// SeaweedFS, where the user `backup` may use the bucket `sessions`.

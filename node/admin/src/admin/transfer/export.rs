@@ -56,7 +56,8 @@ pub async fn export(node: Node, Body(body): Body<ExportSessions>) -> Result<Json
         sessions = read(&node, backend, namespace.id, lines).await?;
         looked += limit;
     }
-    Ok(Json(ExportedSessions { sessions, next: next.map(Cursor::to_number), area }))
+    let (sessions, homes) = sessions.into_iter().unzip();
+    Ok(Json(ExportedSessions { sessions, homes, next: next.map(Cursor::to_number), area }))
 }
 
 /// How many of these sessions fit on a page: at least one. Those at one position stay together, so that the next page starts
@@ -79,13 +80,13 @@ fn position(namespace: NamespaceId, line: &Line) -> Option<Cursor> {
     Some(Cursor { deadline: 0, slot: key.slot().number(), hash: key.hash() })
 }
 
-/// Reads these sessions as a whole. Those that have ended or left the area meanwhile are left out.
+/// Reads these sessions as a whole, with their homes. Those that have ended or left the area meanwhile are left out.
 async fn read(
     node: &Node,
     backend: &dyn Backend,
     namespace: NamespaceId,
     lines: Vec<Line>,
-) -> Result<Vec<PortableSession>, HttpError> {
+) -> Result<Vec<(PortableSession, String)>, HttpError> {
     let world = node.backend.region().world;
     let mut reads = Vec::with_capacity(lines.len());
     for line in &lines {
@@ -98,7 +99,7 @@ async fn read(
     for (line, answer) in lines.iter().zip(answers) {
         let Answer::Record(view) = answer? else { return Err(other_version()) };
         let view = view.filter(|view| horizon.as_ref().is_none_or(|horizon| horizon.includes(view.home)));
-        sessions.extend(view.map(|view| PortableSession::of(&line.id, &view, world)));
+        sessions.extend(view.map(|view| (PortableSession::of(&line.id, &view, world), node.region_name(view.home))));
     }
     Ok(sessions)
 }

@@ -4,7 +4,7 @@
 //! may be sent twice.
 
 use super::{
-    areas,
+    PIECE_COUNT, areas,
     import_checks::{Arrival, Destination, Reason},
     in_pieces,
 };
@@ -14,6 +14,7 @@ use crate::{
     api::{ImportSessions, Imported},
 };
 use axum::{Json, http::StatusCode};
+use futures::future::join_all;
 use sojourn_cluster::{
     api::Horizon,
     backend::{
@@ -23,7 +24,7 @@ use sojourn_cluster::{
 };
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{
-    Answer, Command, Key, Kind, NamespaceId, Op, Outcome, Projection, Query, Refusal, Rules, Slot,
+    Answer, Command, Key, Kind, NamespaceId, Op, Outcome, Projection, Query, Refusal, RegionId, Rules, Slot,
     command::MintedIds,
     policy::{Namespace, Policy},
     query::RevocationsOf,
@@ -36,7 +37,7 @@ use std::collections::BTreeMap;
 pub const BODY_BYTES_MAX: usize = 128 << 20;
 
 pub async fn import(node: Node, Body(body): Body<ImportSessions>) -> Result<Json<Imported>, HttpError> {
-    let ImportSessions { namespace, replace, undelete, sealed, leave_area, sessions } = body;
+    let ImportSessions { namespace, replace, undelete, sealed, leave_area, sessions, homes } = body;
     let namespace = node.namespace(&namespace)?;
     if node.backend.written_format() < COPY_IN_SINCE {
         // Not as something that passes by itself, which would be tried again.
@@ -57,12 +58,17 @@ pub async fn import(node: Node, Body(body): Body<ImportSessions>) -> Result<Json
     let destination = Destination { region: &region, namespace: &namespace, world: world.as_deref(), now, keys };
     let has_lists = node.backend.written_format() >= LISTS_SINCE;
     let (mut imported, mut arrivals) = (Imported { area: areas::of_node(&node), ..Imported::default() }, Vec::new());
+    imported.keeps_homes = node.admin.operator.keeps_homes();
     for (at, session) in sessions.iter().enumerate() {
         match destination.check(at, session) {
             Ok(arrival) if arrival.view.kind == Kind::List && !has_lists => {
                 imported.rejected.push(Reason::Refused(WriteError::NotYet.to_string()).at(at));
             }
-            Ok(arrival) => arrivals.push(arrival),
+            Ok(mut arrival) => {
+                let home = homes.get(at).and_then(|name| node.admin.operator.restorable_home(name, &arrival.key));
+                arrival.view.home = home.unwrap_or(region.region);
+                arrivals.push(arrival);
+            }
             Err(Reason::Ended) => imported.ended += 1,
             Err(reason) => imported.rejected.push(reason.at(at)),
         }
@@ -190,13 +196,16 @@ async fn write(
     node: &Node,
     rules: Rules,
     replace: bool,
-    arrivals: Vec<Arrival>,
+    mut arrivals: Vec<Arrival>,
     imported: &mut Imported,
 ) -> Result<(), HttpError> {
+    arrivals.sort_by_key(|arrival| arrival.view.home);
     let placed: Vec<(usize, Key)> = arrivals.iter().map(|arrival| (arrival.at, arrival.key.clone())).collect();
-    let commands =
-        arrivals.into_iter().map(|Arrival { key, view, .. }| Command::new(key, rules, Op::CopyIn { view, replace }));
-    let outcomes = in_pieces(node, commands.collect(), |piece| node.backend.write(piece)).await;
+    let mut by_home = BTreeMap::<RegionId, Vec<Command>>::new();
+    for Arrival { key, view, .. } in arrivals {
+        by_home.entry(view.home).or_default().push(Command::new(key, rules, Op::CopyIn { view, replace }));
+    }
+    let outcomes = join_all(by_home.into_iter().map(|(home, commands)| write_at(node, home, commands))).await.concat();
     let mut unclear = Vec::new();
     for ((at, key), outcome) in placed.into_iter().zip(outcomes) {
         match outcome? {
@@ -220,6 +229,20 @@ async fn write(
         }
     }
     Ok(())
+}
+
+/// Writes sessions in `home`, or here if that is unreachable.
+async fn write_at(node: &Node, home: RegionId, commands: Vec<Command>) -> Vec<Result<Outcome, Unavailable>> {
+    if home == node.backend.region().region {
+        return in_pieces(node, commands, |piece| node.backend.write(piece)).await;
+    }
+    let pieces = commands.chunks(PIECE_COUNT).map(|piece| async move {
+        match node.admin.operator.restore_at(home, piece.to_vec()).await {
+            Some(outcomes) => outcomes,
+            None => node.backend.write(piece.to_vec()).await,
+        }
+    });
+    join_all(pieces).await.concat()
 }
 
 /// The rules for sessions that were created before, here or elsewhere: a tombstone keeps them out, whatever the namespace says

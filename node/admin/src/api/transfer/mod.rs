@@ -72,6 +72,10 @@ impl AreaOfNode {
 pub struct ExportedSessions {
     /// The sessions of this page.
     pub sessions: Vec<PortableSession>,
+    /// The home region of each session, in the same order.
+    // Not a field of the session, which earlier releases would reject.
+    #[serde(default)]
+    pub homes: Vec<String>,
     /// Null on the last page. It needs 64-bit integer precision.
     pub next: Option<u64>,
     /// Present for a namespace with data residency. Sessions of other areas are not exported.
@@ -102,6 +106,9 @@ pub struct ImportSessions {
     pub leave_area: bool,
     /// The sessions.
     pub sessions: Vec<PortableSession>,
+    /// The preferred home region of each session, in the same order. The answering region replaces one that is unavailable.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub homes: Vec<String>,
 }
 
 /// The result of an import.
@@ -119,6 +126,9 @@ pub struct Imported {
     /// How many of the rejected sessions `undelete` would write.
     #[serde(default)]
     pub deleted: u64,
+    /// Whether `homes` has an effect. It needs several regions and a finalized upgrade.
+    #[serde(default)]
+    pub keeps_homes: bool,
     /// Present if the cluster has areas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(with = "AreaOfNode"))]
