@@ -7,8 +7,12 @@
 use super::user_secrets::{self, is_same};
 use parking_lot::Mutex;
 use ring::{hmac, pbkdf2};
-use std::{collections::HashSet, num::NonZeroU32};
-use tokio::sync::Semaphore;
+use std::{
+    collections::{HashMap, HashSet},
+    num::NonZeroU32,
+    sync::{Arc, Weak},
+};
+use tokio::sync::{OnceCell, Semaphore};
 
 /// The scheme's name in front of a stored hash.
 const SCHEME: &str = "pbkdf2-sha256";
@@ -61,6 +65,8 @@ fn derive(password: &[u8], salt: &[u8], rounds: u32) -> [u8; 32] {
 pub struct Passwords {
     key: hmac::Key,
     right: Mutex<HashSet<[u8; 32]>>,
+    /// Checks in progress. After a restart, all connections of an application send the same password at once.
+    in_flight: Mutex<HashMap<[u8; 32], Weak<OnceCell<bool>>>>,
     checks: Semaphore,
 }
 
@@ -68,7 +74,7 @@ impl Passwords {
     /// Remembers passwords under `key`, which should be random.
     pub fn new(key: [u8; 32]) -> Self {
         let key = hmac::Key::new(hmac::HMAC_SHA256, &key);
-        Self { key, right: Mutex::default(), checks: Semaphore::new(CHECKS_AT_ONCE_MAX) }
+        Self { key, right: Mutex::default(), in_flight: Mutex::default(), checks: Semaphore::new(CHECKS_AT_ONCE_MAX) }
     }
 
     /// Whether this was found to be right before, which costs next to nothing to find out.
@@ -81,9 +87,23 @@ impl Passwords {
         if self.is_remembered(password, stored) {
             return true;
         }
+        let mark = self.mark(password, stored);
+        *self.shared_result(mark).get_or_init(|| self.check_slowly(mark, password, stored)).await
+    }
+
+    fn shared_result(&self, mark: [u8; 32]) -> Arc<OnceCell<bool>> {
+        let mut in_flight = self.in_flight.lock();
+        in_flight.get(&mark).and_then(Weak::upgrade).unwrap_or_else(|| {
+            in_flight.retain(|_, result| result.strong_count() > 0);
+            let result = Arc::default();
+            in_flight.insert(mark, Arc::downgrade(&result));
+            result
+        })
+    }
+
+    async fn check_slowly(&self, mark: [u8; 32], password: &[u8], stored: &str) -> bool {
         // The semaphore is never closed.
         let Ok(_permit) = self.checks.acquire().await else { return false };
-        let mark = self.mark(password, stored);
         let (password, stored) = (password.to_vec(), stored.to_owned());
         let right = tokio::task::spawn_blocking(move || verify(&password, &stored)).await.unwrap_or(false);
         if right {
@@ -142,5 +162,19 @@ mod tests {
         passwords.checks.close();
         assert!(passwords.check(b"secret", &stored).await);
         assert!(!passwords.check(b"wrong", &stored).await);
+    }
+
+    #[tokio::test]
+    async fn simultaneous_checks_of_one_password_hash_it_once() {
+        let (passwords, stored) = (Passwords::new([7; 32]), hash(b"right", &[1; 16]));
+        let mut checks = Vec::from_iter((0..300).map(|_| Box::pin(passwords.check(b"right", &stored))));
+        for check in &mut checks {
+            assert!(futures::poll!(check).is_pending());
+        }
+        assert_eq!(passwords.checks.available_permits(), CHECKS_AT_ONCE_MAX - 1);
+        assert!(!passwords.check(b"wrong", &stored).await);
+        // Any further hash would now fail.
+        passwords.checks.close();
+        assert_eq!(futures::future::join_all(checks).await, [true; 300]);
     }
 }
