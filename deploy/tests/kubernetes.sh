@@ -16,7 +16,9 @@ helm lint --strict "$kubernetes/sojourn" --values "$kubernetes/values/three-regi
 diff -r "$kubernetes/manifests" "$work/manifests" || fail "the manifests are not those of the chart: run deploy/kubernetes/render.sh"
 render >"$work/region.yaml"
 render --values "$kubernetes/values/own-cluster.yaml" --set 'here={eu}' --set monitoring.serviceMonitor=true >"$work/eu.yaml"
-render --set "$region,regions[0].nodesMax=12,certificates.from=none,sharing.machines=reluctantly,regions[0].backup=s3://b/,backup.secret=s" >"$work/open.yaml"
+render --set "$region,regions[0].nodesMax=12,certificates.from=none,sharing.machines=reluctantly,regions[0].backup=s3://b/,backup.secret=s" \
+    --set backup.serviceAccountName=backups >"$work/open.yaml"
+grep -q 'serviceAccountName: "backups"' "$work/open.yaml" || fail "the backup job lacks its service account"
 # What is not Kubernetes' own, but cert-manager's and the Prometheus operator's, has no schema here.
 for manifest in region eu open manifests/three-regions; do pods own "$work/$manifest.yaml"; done >"$work/own.yaml"
 kubernetes-validate --strict -k 1.35.0 "$work/own.yaml" >"$work/valid" 2>&1 || fail "$(cat "$work/valid")"

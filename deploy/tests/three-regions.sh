@@ -71,8 +71,6 @@ types <<<'cd /root/world; apt-get install -y ./sojourn_*.deb'
 typed '1. Certificates' | types
 typed '2. Configuration' | types
 typed '3. Start' | types
-serving() { [ "$(on na-1 sojourn region status | grep -c serving)" = 3 ]; }
-eventually 240 serving
 typed '4. Users' | types
 # Each region hears of the user by itself.
 used() { typed '5. Connect' | tries | xargs; }

@@ -57,6 +57,8 @@ backup:
   #   kubectl create secret generic sojourn-backup --from-literal=SOJOURN_TOKEN=... --from-literal=AWS_ACCESS_KEY_ID=... \
   #       --from-literal=AWS_SECRET_ACCESS_KEY=... --from-literal=AWS_REGION=...
   secret: ""
+  # An existing ServiceAccount that is bound to a cloud role. The Secret then needs no access key.
+  serviceAccountName: ""
   resources:
     requests:
       cpu: 100m

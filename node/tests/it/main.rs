@@ -23,6 +23,7 @@ mod large_collections;
 mod migrating;
 mod openapi;
 mod operate;
+mod ordinary_input;
 mod packages;
 mod process;
 mod refuse;

@@ -21,6 +21,9 @@ spec:
           labels: {{- include "sojourn.backupLabels" $ | nindent 12 }}
         spec:
           restartPolicy: Never
+          {{- with $settings.serviceAccountName }}
+          serviceAccountName: {{ . | quote }}
+          {{- end }}
           automountServiceAccountToken: false
           enableServiceLinks: false
           securityContext:

@@ -173,6 +173,13 @@ impl<R: Read> Reader<R> {
         if let Some(failure) = read.as_ref().err().filter(|error| error.kind() != std::io::ErrorKind::UnexpectedEof) {
             bail!("{failure}");
         }
+        if magic.starts_with(b"REDIS") || magic.starts_with(b"VALKEY") {
+            let advice = "this is a Redis dump (load it into a Redis server, then use `sojourn migrate start`)";
+            return Err(anyhow::Error::new(NotABackup).context(advice));
+        }
+        if magic.starts_with(b"{") {
+            return Err(anyhow::Error::new(NotABackup).context("this is JSON (use `sojourn import` for an export)"));
+        }
         ensure!(read.is_ok() && magic[..7] == MAGIC[..7], NotABackup);
         ensure!(
             [MAGIC[7], SEALED_VERSION, STAYING_VERSION].contains(&magic[7]),

@@ -53,8 +53,9 @@ pub struct BackupArgs {
 enum Act {
     /// Check a backup for truncation and corruption, and show what it contains
     Verify {
-        /// Backup file or S3 URL
-        file: PathBuf,
+        /// Backup files or S3 URLs
+        #[arg(required = true)]
+        file: Vec<PathBuf>,
     },
 }
 
@@ -65,7 +66,7 @@ enum Act {
 pub async fn run(args: BackupArgs) -> anyhow::Result<()> {
     let BackupArgs { node, file, area, keep, overwrite, quiet, act } = args;
     match (act, file) {
-        (Some(Act::Verify { file }), _) => verify(&file),
+        (Some(Act::Verify { file }), _) => verify_all(&file),
         (None, Some(file)) => {
             back_up(&Client::new(&node), (&file, keep.map(usize::from), overwrite), area, quiet).await
         }
@@ -133,6 +134,13 @@ async fn back_up(
     if let (Some(own), None) = (&own, area) {
         tell_of_areas(&staying.join(", "), own, "backup FILE");
     }
+    Ok(())
+}
+
+/// A corrupt backup does not keep the others from being checked.
+fn verify_all(paths: &[PathBuf]) -> anyhow::Result<()> {
+    let errors = Vec::from_iter(paths.iter().filter_map(|path| verify(path).err()).map(|error| format!("{error:#}")));
+    anyhow::ensure!(errors.is_empty(), errors.join("\n"));
     Ok(())
 }
 

@@ -60,14 +60,20 @@ impl Destination for InFile {
 }
 
 /// What follows `s3://`, if this is such a URL.
-fn in_s3(location: &Path) -> Option<&str> {
-    let (scheme, rest) = location.to_str()?.split_once("://")?;
-    scheme.eq_ignore_ascii_case("s3").then_some(rest)
+fn in_s3(location: &Path) -> anyhow::Result<Option<&str>> {
+    let url = location.to_str().and_then(|text| text.split_once("://")).filter(|(scheme, _)| !scheme.contains('/'));
+    let Some((scheme, rest)) = url else { return Ok(None) };
+    ensure!(
+        scheme.eq_ignore_ascii_case("s3"),
+        "the URL scheme {scheme}:// is not supported: use a file path, or s3:// with AWS_ENDPOINT_URL set to the \
+         provider's S3-compatible endpoint"
+    );
+    Ok(Some(rest))
 }
 
 /// Opens a backup.
 pub fn open(location: &Path) -> anyhow::Result<Box<dyn Read>> {
-    let opened = match in_s3(location) {
+    let opened = match in_s3(location)? {
         Some(url) => Place::new(url).and_then(Place::open),
         None => File::open(location).map(|file| Box::new(BufReader::new(file)) as Box<dyn Read>).map_err(Into::into),
     };
@@ -77,7 +83,7 @@ pub fn open(location: &Path) -> anyhow::Result<Box<dyn Read>> {
 /// The backups that a location stands for: itself, or for an S3 prefix the newest one of each area and cluster, back to
 /// that of `wanted`.
 pub fn newest(location: &Path, wanted: Option<&ClusterIdentity>) -> anyhow::Result<Vec<PathBuf>> {
-    let Some(url) = in_s3(location) else { return Ok(vec![location.to_owned()]) };
+    let Some(url) = in_s3(location)? else { return Ok(vec![location.to_owned()]) };
     let newest = Place::new(url).and_then(|place| place.newest(wanted));
     Ok(newest.with_context(|| format!("cannot read {}", location.display()))?.into_iter().map(PathBuf::from).collect())
 }
@@ -90,7 +96,7 @@ pub(super) fn create(
     keep: Option<usize>,
     guard: OverwriteGuard,
 ) -> anyhow::Result<Box<dyn Destination>> {
-    let Some(url) = in_s3(location) else {
+    let Some(url) = in_s3(location)? else {
         ensure!(keep.is_none(), "--keep needs an S3 prefix, such as s3://BUCKET/sojourn/");
         let file = PrivateFile::create(location)?;
         guard.check(&file).with_context(|| format!("cannot write {}", location.display()))?;

@@ -12,7 +12,7 @@ use bytes::{Buf, Bytes};
 use chrono::{DateTime, NaiveDateTime};
 use object_store::{
     MultipartUpload, ObjectStore, ObjectStoreExt, RetryConfig,
-    aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey},
+    aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, Checksum},
     path::Path,
 };
 use sojourn_admin::api::ClusterIdentity;
@@ -31,8 +31,9 @@ const PART_BYTES: usize = 16 << 20;
 /// The first download, which is often all that is needed: the head of a backup.
 const FIRST_READ_BYTES: u64 = 64 << 10;
 
-/// How long a failing request is repeated, and how long one may take.
-const RETRY_FOR: Duration = Duration::from_secs(15);
+/// How long a failing request is repeated, and how long one may take. The first includes the time of the attempts, so it has to be
+/// longer. Quick failures end after the ten retries that the client allows.
+const RETRY_FOR: Duration = Duration::from_secs(6 * 60);
 const REQUEST_TIMEOUT: &str = "5m";
 
 const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
@@ -51,10 +52,25 @@ fn wait<T: Send>(request: impl Future<Output = object_store::Result<T>> + Send) 
         .map_err(|error| io::Error::other(format!("{error}; {CHECK}")))
 }
 
+/// The settings in the `AWS_*` variables. Secrets made from files often end in a newline, and the client panics on what an HTTP
+/// header cannot carry.
+fn configured(variables: impl IntoIterator<Item = (String, String)>) -> anyhow::Result<AmazonS3Builder> {
+    let mut builder = AmazonS3Builder::new();
+    for (name, value) in variables.into_iter().filter(|(name, _)| name.starts_with("AWS_")) {
+        let (Ok(key), value) = (name.to_ascii_lowercase().parse(), value.trim()) else { continue };
+        // The HTTP client's own settings include a certificate with several lines.
+        let is_valid = matches!(key, AmazonS3ConfigKey::Client(_)) || !value.contains(char::is_control);
+        ensure!(is_valid, "{name} contains a line break or another control character: remove it");
+        builder = builder.with_config(key, value);
+    }
+    Ok(builder)
+}
+
 /// An object, or a prefix under which backups get names by themselves.
 #[derive(Clone)]
 pub struct Place {
     store: AmazonS3,
+    builder: AmazonS3Builder,
     bucket: String,
     path: Path,
     is_prefix: bool,
@@ -63,10 +79,18 @@ pub struct Place {
 impl Place {
     /// The place of `BUCKET/KEY`. It is a prefix if it ends with a slash or has no key.
     pub fn new(bucket_and_key: &str) -> anyhow::Result<Self> {
+        let variables =
+            std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+        Self::with(configured(variables)?, bucket_and_key)
+    }
+
+    fn with(builder: AmazonS3Builder, bucket_and_key: &str) -> anyhow::Result<Self> {
         let (bucket, key) = bucket_and_key.split_once('/').unwrap_or((bucket_and_key, ""));
         ensure!(!bucket.is_empty(), "the URL has no bucket: use s3://BUCKET/PREFIX/");
         let _installed_already = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
-        let mut builder = AmazonS3Builder::from_env()
+        let mut builder = builder
+            // Not every provider has it, and objects are deleted one at a time anyway.
+            .with_disable_bulk_delete(true)
             .with_bucket_name(bucket)
             .with_retry(RetryConfig { retry_timeout: RETRY_FOR, ..RetryConfig::default() })
             .with_config(AmazonS3ConfigKey::Client(object_store::ClientConfigKey::Timeout), REQUEST_TIMEOUT);
@@ -78,8 +102,8 @@ impl Place {
                 builder = builder.with_allow_http(true);
             }
         }
-        let (store, path) = (builder.build().map_err(|error| anyhow!("{error}; {CHECK}"))?, Path::parse(key)?);
-        Ok(Self { store, bucket: bucket.to_owned(), path, is_prefix: key.is_empty() || key.ends_with('/') })
+        let (store, path) = (builder.clone().build().map_err(|error| anyhow!("{error}; {CHECK}"))?, Path::parse(key)?);
+        Ok(Self { store, builder, bucket: bucket.to_owned(), path, is_prefix: key.is_empty() || key.ends_with('/') })
     }
 
     fn object(&self, path: Path) -> Self {
@@ -189,9 +213,27 @@ struct Upload {
 
 impl Upload {
     fn send_part(&mut self) -> io::Result<()> {
-        let part = std::mem::take(&mut self.buffer);
+        let part = Bytes::from(std::mem::take(&mut self.buffer));
+        match self.put_part(part.clone()) {
+            // A bucket with Object Lock requires checksums. They are not the default, because some providers reject them.
+            Err(error) if self.bytes == part.len() as u64 && asks_for_checksum(&error) => {
+                let store = self.object.builder.clone().with_checksum_algorithm(Checksum::SHA256).build()?;
+                let parts = wait(store.put_multipart(&self.object.path))?;
+                let _aborted = self.parts.replace(parts).map(|mut rejected| wait(rejected.abort()));
+                self.put_part(part)
+            }
+            result => result,
+        }
+    }
+
+    fn put_part(&mut self, part: Bytes) -> io::Result<()> {
         self.parts.as_mut().map_or(Ok(()), |parts| wait(async { parts.put_part(part.into()).await }))
     }
+}
+
+fn asks_for_checksum(error: &io::Error) -> bool {
+    let text = error.to_string().to_ascii_lowercase();
+    ["content-md5", "checksum", "object lock"].iter().any(|word| text.contains(word))
 }
 
 impl Target for Upload {
@@ -270,3 +312,6 @@ impl Drop for Upload {
         let _aborted = self.parts.as_mut().map(|parts| wait(parts.abort()));
     }
 }
+
+#[cfg(test)]
+mod tests;

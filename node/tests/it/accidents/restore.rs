@@ -142,4 +142,14 @@ fn backups_in_s3_are_named_pruned_checked_and_restored() {
     run(&format!("restore {url} --undelete --accept-revived")).done();
     assert_eq!(world.answer_at(na(0), "DBSIZE"), ":700");
     assert_eq!(world.answer_at(na(0), "GET sess:699"), values[699]);
+
+    let unit = fs::read_to_string(sojourn_test_kit::workspace().join("deploy/systemd/sojourn-backup.service"))
+        .expect("a unit");
+    let script = unit.split_once("ExecStart=").and_then(|(_, rest)| rest.split('\'').nth(1)).expect("a script");
+    let mut timer = Command::new("/bin/sh");
+    timer.arg("-c").arg(script.replace("$$", "$").replace("/usr/bin/sojourn", &crate::program())).env_clear();
+    timer.env("SOJOURN_NODE", world.at(2)).env("AWS_ENDPOINT_URL", format!("http://{}", server.address));
+    timer.env("AWS_ACCESS_KEY_ID", "backup\n").env("AWS_SECRET_ACCESS_KEY", "secret\n");
+    sojourn_test_kit::said(timer.env("BACKUP_URL", "s3://sessions/timer/")).done();
+    assert!(names().iter().any(|name| name.starts_with("timer/cluster-")));
 }
