@@ -36,7 +36,8 @@ impl KeyRingFile {
     }
 }
 
-fn read(path: &Path) -> anyhow::Result<Keys> {
+/// Reads and checks a key file.
+pub fn read(path: &Path) -> anyhow::Result<Keys> {
     let file = path.display();
     let mode = fs::metadata(path).with_context(|| format!("cannot read `sealing.keys` ({file})"))?.mode();
     // A group may read it, because that is how Kubernetes hands out secrets.

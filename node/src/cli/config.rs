@@ -1,12 +1,21 @@
 //! `sojourn config`: what a configuration says, and what is wrong with it. Nothing is started or asked.
 
 use super::output::{self, json};
-use crate::config::{Form, Given, KEYS, NodeConfig, Texts, describe, describe_as_json};
-use crate::telemetry::misspelled_level;
+use crate::{
+    config::{Form, Given, KEYS, NodeConfig, Texts, describe, describe_as_json},
+    key_ring_file,
+    telemetry::misspelled_level,
+};
 use anyhow::{bail, ensure};
 use clap::{Args, Subcommand, ValueEnum};
+use sojourn_cluster::geo::geo_ip;
+use sojourn_consensus::certificates::{Certificates, ClientTls};
 use sojourn_core::region::Member;
-use std::path::{Path, PathBuf};
+use sojourn_storage::env::RealEnv;
+use std::{
+    fs::File,
+    path::{Path, PathBuf},
+};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -69,6 +78,7 @@ pub fn run(args: ConfigArgs) -> anyhow::Result<()> {
             let given = Given::read(Texts::new(), file.as_deref())?;
             let config = given.node()?;
             check_usable(&config)?;
+            super::ask(check_contents(&config))?;
             output::print(&summary(&given, &config))
         }
         Act::Show { file, effective, output } => {
@@ -94,6 +104,32 @@ fn check_usable(config: &NodeConfig) -> anyhow::Result<()> {
         if let Some(file) = file.as_ref().filter(has_directory).filter(|file| matches!(file.try_exists(), Ok(false))) {
             bail!("`{key}` is {}, which does not exist, so the node would not start; correct the path", file.display());
         }
+    }
+    Ok(())
+}
+
+/// Loads the files as a node would. Those that this user cannot open may be for another machine or user.
+async fn check_contents(config: &NodeConfig) -> anyhow::Result<()> {
+    let (env, is_here) = (RealEnv::current(), |file: &PathBuf| File::open(file).is_ok());
+    if let Some(file) = &config.geo.database
+        && is_here(file)
+    {
+        geo_ip::load(&env, file).await?;
+    }
+    if let Some(file) = &config.sealing_keys
+        && is_here(file)
+    {
+        key_ring_file::read(file)?;
+    }
+    if let Some(tls) = &config.tls
+        && [&tls.certificate, &tls.key, &tls.authority].into_iter().all(is_here)
+    {
+        Certificates::open(&env, tls)?;
+    }
+    if let Some(tls) = &config.client_tls
+        && [&tls.certificate, &tls.key].into_iter().chain(&tls.authority).all(is_here)
+    {
+        ClientTls::open(&env, tls)?;
     }
     Ok(())
 }

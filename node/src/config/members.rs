@@ -50,7 +50,12 @@ impl Source<'_> {
         let named = members.iter().filter(|member| Some(&member.name) == name);
         let named = named.min_by_key(|member| Some(member.id) != id);
         let numbered = members.iter().find(|member| Some(member.id) == id);
-        let only = members.first().filter(|_| members.len() == 1 && name.is_none() && !joins);
+        // The only entry of a joining node may also be the founder, or the member that it joins through.
+        let through = self.read("join", |text| places::with_port(text, places::PEERS_PORT));
+        let has_own_address = self.is_given("node.addresses") || self.is_given("listen.peers");
+        let is_other =
+            |member: &Member| joins && (has_own_address || through.as_ref() == Some(&member.addresses.peers));
+        let only = members.first().filter(|member| members.len() == 1 && name.is_none() && !is_other(member));
         named.or(numbered).or(only)
     }
 

@@ -42,7 +42,16 @@ pub fn are_levels(text: &str) -> bool {
 /// not exist, and released versions start with it.
 pub fn misspelled_level(levels: &str) -> Option<&str> {
     let is_module = |word: &str| word.contains(['=', '[', '_']) || word.contains("::") || MODULES.contains(&word);
-    levels.split(',').map(str::trim).find(|word| word.parse::<LevelFilter>().is_err() && !is_module(word))
+    levels
+        .split(',')
+        .map(str::trim)
+        .find(|word| with_standard_level(word).parse::<LevelFilter>().is_err() && !is_module(word))
+}
+
+/// Translates `warning`, as Redis and syslog call the level `warn`.
+fn with_standard_level(directive: &str) -> String {
+    let (module, level) = directive.split_at(directive.rfind('=').map_or(0, |at| at + 1));
+    if level.trim().eq_ignore_ascii_case("warning") { format!("{module}warn") } else { directive.to_owned() }
 }
 
 /// The modules whose names are single words.
@@ -51,6 +60,7 @@ const MODULES: [&str; 12] =
 
 /// With a misspelled level or a single word that is none, the other modules are logged as usual.
 fn filter(levels: &str) -> Result<EnvFilter, ParseError> {
+    let levels = &*Vec::from_iter(levels.split(',').map(with_standard_level)).join(",");
     let usual = if MODULES.contains(&levels) || misspelled_level(levels).is_some() { "info," } else { "" };
     // Later directives override earlier ones, so the user can still set a level for openraft.
     EnvFilter::try_new(format!("{QUIET},{usual}{}", with_moved_modules(&with_present_names(levels))))
@@ -137,7 +147,7 @@ mod tests {
             assert!(are_levels(level) && misspelled_level(level).is_none(), "{level}");
         }
         assert!(!are_levels("info,sojourn_consensus=debgu"));
-        for misspelled in ["inof", "warning", "info.", "inof,sojourn_consensus=debug"] {
+        for misspelled in ["inof", "info.", "inof,sojourn_consensus=debug"] {
             assert!(misspelled_level(misspelled).is_some());
             let most = filter(misspelled).expect("taken for a module").to_string();
             assert!(most.split(',').any(|directive| directive == "info"), "{most}");
@@ -172,5 +182,12 @@ mod tests {
 
     fn gateway(level: &str) -> String {
         format!("sojourn_gateway={level},sojourn_resp={level},sojourn_grpc={level},sojourn_admin={level}")
+    }
+
+    #[test]
+    fn warning_means_warn() {
+        let [long, short] =
+            ["warning,h2=WARNING", "warn,h2=warn"].map(|levels| filter(levels).expect("valid").to_string());
+        assert_eq!((long, misspelled_level("warning")), (short, None));
     }
 }

@@ -1,12 +1,13 @@
 //! Input that operators give in good faith. The cases share one node.
 
 use sojourn_test_kit::cluster::Cluster;
-use std::fs;
+use std::{fs, os::unix::fs::PermissionsExt};
 
 #[test]
 fn commands_accept_it_or_say_what_is_wrong() {
     let world = crate::spec("na", 1).dev();
     backups(&world);
+    configurations(&world);
 }
 
 fn file(world: &Cluster, name: &str, contents: &str) -> String {
@@ -27,4 +28,29 @@ fn backups(world: &Cluster) {
     assert_eq!(verify([&one, &two]).done().matches("is complete").count(), 2);
     let mixed = verify([&dump, &two]);
     assert!(mixed.code == 1 && mixed.out.contains("2.sojourn is complete"), "{mixed:?}");
+}
+
+fn configurations(world: &Cluster) {
+    let check = |text: &str| {
+        sojourn_test_kit::said(crate::sojourn().args(["config", "check", &file(world, "node.toml", text)]))
+    };
+    check("log.level = 'warning'").done();
+    let garbage = file(world, "garbage", "garbage");
+    fs::set_permissions(&garbage, fs::Permissions::from_mode(0o600)).expect("set");
+    for (keys, cause) in [
+        ("geo.database", "not a MaxMind"),
+        ("sealing.keys", "not a valid key file"),
+        ("tls.certificate tls.key tls.authority", "certificate"),
+        ("client_tls.certificate client_tls.key", "certificate"),
+    ] {
+        check(&String::from_iter(keys.split(' ').map(|key| format!("{key} = '{garbage}'\n"))))
+            .reports(1, &[&garbage, cause]);
+    }
+    let entry = "members.na-7 = { host = '127.0.0.1', grpc = 9000, resp = 9001, http = 9002, peers = 9003 }";
+    let joining = check(&format!("join = '127.0.0.1:8003'\n{entry}")).done();
+    assert!(joining.contains("na-7 of region") && joining.contains(":9001 for Redis"), "{joining}");
+    assert!(
+        !check(&format!("join = '127.0.0.1:9003'\n{entry}")).done().contains("na-7"),
+        "the entry is the other node"
+    );
 }

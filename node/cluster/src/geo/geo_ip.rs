@@ -152,7 +152,10 @@ impl Controller for GeoReload {
 }
 
 /// Reads and checks a file on a thread where it delays no other task.
-async fn load(env: &Env, file: &Path) -> Result<Database, GeoError> {
+///
+/// # Errors
+/// The file cannot be used.
+pub async fn load(env: &Env, file: &Path) -> Result<Database, GeoError> {
     let (disk, path) = (env.disk.clone(), file.to_owned());
     let work = async move { Ok(Database::checked(&path.display().to_string(), disk.read(&path, DATABASE_BYTES_MAX)?)) };
     blocking(env, "geo-load", work).await.map_err(|error| unreadable(file, &error))?

@@ -8,6 +8,9 @@ use std::fmt;
 /// Numbers below this are seconds, all others milliseconds: as seconds it is in the year 5138, as milliseconds in 1973.
 const MS_MIN: f64 = 1e11;
 
+/// The year 10000 in milliseconds. As microseconds it is in 1978.
+const MS_END: f64 = 253_402_300_800_000.0;
+
 const MINUTE_MS: i64 = 60_000;
 
 /// A time in ms since the Unix epoch. Also read from seconds and from ISO 8601 dates, which are UTC without a zone.
@@ -24,7 +27,7 @@ impl Serialize for Time {
         if (self.0 as f64) < MS_MIN {
             return serializer.serialize_f64(self.0 as f64 / 1e3);
         }
-        serializer.serialize_u64(self.0)
+        serializer.serialize_u64(self.0.min(MS_END as u64))
     }
 }
 
@@ -33,8 +36,14 @@ impl<'de> Deserialize<'de> for Time {
         let form = "invalid time: expected Unix seconds, Unix milliseconds, or a date such as 2026-12-31T23:59:59Z";
         let ms = match deserializer.deserialize_any(Scalar)? {
             Given::Number(number) if number < MS_MIN => ms(number * 1e3),
+            Given::Number(number) if number > MS_END => {
+                let unit = if number > MS_END * 1e3 { "nanoseconds" } else { "microseconds" };
+                return Err(D::Error::custom(format!(
+                    "the time seems to be in {unit}: use Unix seconds or milliseconds"
+                )));
+            }
             Given::Number(number) => ms(number),
-            Given::Text(text) => parse_date(&text),
+            Given::Text(text) => parse_date(&text).map(|ms| ms.min(MS_END as u64)),
         };
         ms.map(Self).ok_or_else(|| D::Error::custom(form))
     }
@@ -214,5 +223,12 @@ mod tests {
         assert_eq!(lifetime(r#""1h30m""#), Some(Lifetime(5_400_000)));
         assert_eq!(lifetime(&serde_json::to_string(&Lifetime(1_234)).expect("JSON")), Some(Lifetime(1_234)));
         assert_eq!((lifetime("-5"), lifetime(r#""30""#)), (None, None));
+    }
+
+    #[test]
+    fn times_in_smaller_units_are_rejected_by_name() {
+        for (number, unit) in [("1700000000000000", "microseconds"), ("1700000000000000000", "nanoseconds")] {
+            assert!(serde_json::from_str::<Time>(number).expect_err("rejected").to_string().contains(unit));
+        }
     }
 }
