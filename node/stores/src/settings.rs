@@ -33,6 +33,13 @@ pub const SETTINGS: &[Setting] = &[
     ),
     setting("password_file", "FILE", "File with the store's password; must exist on every node"),
     setting("password_env", "NAME", "Environment variable with the store's password; must be set on every node"),
+    setting("sentinel_user", "NAME", "User at Sentinel, if it has its own"),
+    setting("sentinel_password_file", "FILE", "File with Sentinel's own password; must exist on every node"),
+    setting(
+        "sentinel_password_env",
+        "NAME",
+        "Environment variable with Sentinel's own password; must be set on every node",
+    ),
     setting("secret_file", "FILE", "File with the secret that encrypts the sessions; must exist on every node"),
     setting(
         "secret_env",
@@ -155,7 +162,7 @@ impl StoreSettings {
         self.secret_of("secret_file", "secret_env")
     }
 
-    fn secret_of(&self, file: &str, env: &str) -> Result<Option<String>, StoreError> {
+    pub(crate) fn secret_of(&self, file: &str, env: &str) -> Result<Option<String>, StoreError> {
         if let Some(path) = self.get(file) {
             let text = std::fs::read_to_string(path)
                 .map_err(|error| StoreError::setting(file, format!("{path} cannot be read on this node: {error}")))?;

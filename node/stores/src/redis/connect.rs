@@ -28,6 +28,8 @@ const ASK_SENTINEL_EVERY: Duration = Duration::from_millis(500);
 /// What it takes to connect, beside the address.
 pub(super) struct Access {
     password: Option<String>,
+    sentinel_user: Option<String>,
+    sentinel_password: Option<String>,
     certificates: TlsCertificates,
     timeout: Duration,
 }
@@ -41,7 +43,13 @@ impl Access {
         // A user without a password is one that needs none; Redis wants to hear an empty one.
         let password = settings.password()?.or_else(|| address.user.as_ref().map(|_| String::new()));
         let root_cert = settings.get("ca_file").map(authorities).transpose()?;
-        Ok(Self { password, certificates: TlsCertificates { client_tls: None, root_cert }, timeout })
+        Ok(Self {
+            password,
+            sentinel_user: settings.get("sentinel_user").map(str::to_owned),
+            sentinel_password: settings.secret_of("sentinel_password_file", "sentinel_password_env")?,
+            certificates: TlsCertificates { client_tls: None, root_cert },
+            timeout,
+        })
     }
 }
 
@@ -208,6 +216,9 @@ async fn connect_primary(
         if let Some(password) = &access.password {
             builder = builder.set_client_to_redis_password(password);
         }
+        if let Some(user) = &access.sentinel_user {
+            builder = builder.set_client_to_sentinel_username(user);
+        }
         if let Some(password) = sentinel_password {
             builder = builder.set_client_to_sentinel_password(password);
         }
@@ -220,7 +231,7 @@ async fn connect_primary(
         let mut sentinel = builder.build()?;
         sentinel.async_get_client().await.map(|client| (sentinel, client))
     };
-    let found = match client(None).await {
+    let found = match client(access.sentinel_password.as_ref()).await {
         Err(error) if error.code() == Some("NOAUTH") && access.password.is_some() => {
             client(access.password.as_ref()).await
         }

@@ -35,7 +35,12 @@ use std::{
 /// # Errors
 /// The settings are not understood.
 pub fn open(settings: &StoreSettings) -> Result<Arc<dyn SessionStore>, StoreError> {
-    settings.accept_only(&[OF_SERVERS, OF_SECRETS, &["prefix", "codec"]])?;
+    let of_sentinel: &[&str] = if settings.scheme().ends_with("+sentinel") {
+        &["sentinel_user", "sentinel_password_file", "sentinel_password_env"]
+    } else {
+        &[]
+    };
+    settings.accept_only(&[OF_SERVERS, OF_SECRETS, of_sentinel, &["prefix", "codec"]])?;
     let link = Link::new(settings)?;
     // An empty prefix is one, too. Ids of another Sojourn are those of its applications, with whatever prefix they have.
     let prefix =

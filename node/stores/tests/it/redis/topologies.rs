@@ -41,6 +41,16 @@ async fn sentinel_names_the_primary_and_its_successor() {
     let direct = store(&[("url", &format!("redis://127.0.0.1:{}/2", primary.port))]).await;
     assert_eq!(get(&direct, "a").await, Found::Session(session));
 
+    let mut admin = sentinel.client().await;
+    ask(&mut admin, "ACL SETUSER default resetpass >own").await;
+    let (url, password) =
+        (format!("redis+sentinel://127.0.0.1:{}/main/2", sentinel.port), file.with_extension("password"));
+    std::fs::write(&password, "own\n").expect("written");
+    store(&[("url", &url)]).await.get(&[(*b"a").into()]).await.expect_err("Sentinel has its own password");
+    let with_password = store(&[("url", &url), ("sentinel_password_file", password.to_str().expect("a path"))]).await;
+    assert_eq!(get(&with_password, "a").await, get(&direct, "a").await);
+    ask(&mut admin, "ACL SETUSER default nopass").await;
+
     // The former primary never learns of this, and goes on accepting writes.
     ask(&mut replica.client().await, "REPLICAOF NO ONE").await;
     ask(&mut sentinel.client().await, "SENTINEL REMOVE main").await;
