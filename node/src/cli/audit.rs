@@ -13,6 +13,7 @@ use super::{
 use anyhow::bail;
 use clap::{Args, Subcommand};
 use sojourn_admin::{api::audit::AuditQuery, operations};
+use sojourn_gateway::notation::printable;
 use source::{Source, merge};
 use std::{path::PathBuf, time::Duration};
 
@@ -189,7 +190,7 @@ async fn show(mut sources: Vec<Source>, limit: usize, follow: bool) -> anyhow::R
 async fn export(mut sources: Vec<Source>, csv: bool) -> anyhow::Result<()> {
     let mut text = if csv { lines::CSV_HEADING.to_owned() } else { String::new() };
     while let Some(Found { text: json, line }) = merge(&mut sources).await? {
-        text.push_str(&if csv { lines::csv(&line) } else { json + "\n" });
+        text.push_str(&if csv { lines::csv(&line) } else { printable(&json) + "\n" });
         if text.len() >= PRINT_BYTES {
             output::print(&std::mem::take(&mut text))?;
         }

@@ -5,6 +5,7 @@ mod yaml;
 use clap::ValueEnum;
 use comfy_table::{CellAlignment, Table, presets};
 use serde::{Deserialize, Serialize};
+use sojourn_gateway::notation::printable;
 use std::io::{ErrorKind, Write};
 
 /// Ends a line that is written over: the cursor returns to its start, and the rest is cleared.
@@ -72,7 +73,7 @@ pub fn terminal_size() -> Option<(usize, usize)> {
 pub fn table(headings: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let mut table = Table::new();
     table.load_preset(presets::NOTHING).set_header(headings.iter().map(|heading| heading.trim_start_matches('>')));
-    table.add_rows(rows);
+    table.add_rows(rows.into_iter().map(|row| Vec::from_iter(row.iter().map(|cell| printable(cell)))));
     for (column, heading) in table.column_iter_mut().zip(headings) {
         column.set_padding((0, 2));
         column.set_cell_alignment(if heading.starts_with('>') { CellAlignment::Right } else { CellAlignment::Left });
@@ -130,5 +131,5 @@ pub fn yaml(value: &impl Serialize) -> anyhow::Result<String> {
 /// # Errors
 /// The value cannot be represented in JSON, which is a bug.
 pub fn json(value: &impl Serialize) -> anyhow::Result<String> {
-    Ok(format!("{}\n", serde_json::to_string_pretty(value)?))
+    Ok(serde_json::to_string_pretty(value)?.lines().map(|line| printable(line) + "\n").collect())
 }

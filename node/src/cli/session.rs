@@ -19,7 +19,7 @@ use sojourn_admin::{
     },
     operations,
 };
-use sojourn_gateway::notation::{about, about_bytes};
+use sojourn_gateway::notation::{about, about_bytes, printable};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -398,7 +398,7 @@ fn details(session: &Session) -> String {
     let now = session.ends_at.saturating_sub(session.ttl_ms);
     let ago = |stamp: u64| format!("{} ago", about(now.saturating_sub(stamp)));
     let facts = [
-        ("session", session.id.clone()),
+        ("session", printable(&session.id)),
         ("user", or_dash(session.user.as_ref())),
         ("labels", labels(session)),
         ("kind", session.kind.clone()),

@@ -8,6 +8,7 @@ fn commands_accept_it_or_say_what_is_wrong() {
     let world = crate::spec("na", 1).dev();
     backups(&world);
     configurations(&world);
+    names(&world);
 }
 
 fn file(world: &Cluster, name: &str, contents: &str) -> String {
@@ -53,4 +54,35 @@ fn configurations(world: &Cluster) {
         !check(&format!("join = '127.0.0.1:9003'\n{entry}")).done().contains("na-7"),
         "the entry is the other node"
     );
+}
+
+fn names(world: &Cluster) {
+    let import = |id: &str, user: &str| {
+        let line = serde_json::json!({ "id": id, "value": "1", "user": user });
+        world.done(&["import", &file(world, "line.jsonl", &line.to_string())]);
+    };
+    import("bystander", "CORPA");
+    for (user, typed) in [
+        (r"CORP\x41", r"CORP\x41"),
+        (r"CORP\xbeth", r"CORP\xbeth"),
+        (r"\\host", r"\\host"),
+        (r"CORP\x42", r"CORP\\x42"),
+        ("a\n", r"a\x0a"),
+    ] {
+        import(user, user);
+        assert_eq!([0, 1].map(|_| world.json(&["session", "revoke", typed])["destroyed"].clone()), [1, 0], "{typed}");
+    }
+    world.done(&["session", "get", "bystander"]);
+
+    let odd = "odd\x1b[2J\u{9b}\u{202e}";
+    import(odd, odd);
+    for command in [
+        &["session", "list", "--show-ids"][..],
+        &["session", "get", odd],
+        &["session", "get", odd, "-o", "json"],
+        &["export"],
+    ] {
+        let shown = world.done(command).out;
+        assert!(shown.contains("odd") && !shown.contains(['\x1b', '\u{9b}', '\u{202e}']), "{command:?}: {shown:?}");
+    }
 }

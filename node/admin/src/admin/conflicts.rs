@@ -30,11 +30,13 @@ const AT_ONCE: u64 = 32;
 pub async fn list(node: Node, Body(body): Body<ListConflicts>) -> Result<Json<Conflicts>, HttpError> {
     let ListConflicts { namespace, user, limit, from, show_ids, values } = body;
     let namespace = namespace.map(|name| node.namespace(&name)).transpose()?.map(|namespace| namespace.id);
-    let user = user.map(|user| unescape(&user));
+    let user = user.map(|user| [unescape(&user), user.into_bytes()]);
     let is_wanted = |state::Conflict { key, mine, theirs, .. }: &state::Conflict| {
         let mut owners = std::iter::once(mine).chain(theirs).filter_map(|side| side.owner.as_deref());
         namespace.is_none_or(|namespace| key.namespace() == namespace)
-            && user.as_ref().is_none_or(|user| owners.any(|owner| *owner.user == **user))
+            && user
+                .as_ref()
+                .is_none_or(|readings| owners.any(|owner| readings.iter().any(|user| *owner.user == **user)))
     };
     let limit = limit.unwrap_or(LIMIT).clamp(1, LIMIT_MAX);
     // Entries come in the order in which they were written, since the scan is by deadline and all are kept for the same time.

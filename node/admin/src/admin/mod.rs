@@ -25,6 +25,7 @@ mod trace;
 mod trace_answer;
 mod transfer;
 pub(super) mod upgrade;
+mod user_name;
 mod users;
 
 pub(super) use error::{Body, HttpError, unknown_path};

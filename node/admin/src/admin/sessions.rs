@@ -1,6 +1,6 @@
 //! Requests about sessions: one by its id, or many by a filter.
 
-use super::{Answer, Body, HttpError, Node, error::other_version, scan::Scan, transfer::area_of_node};
+use super::{Answer, Body, HttpError, Node, error::other_version, scan::Scan, transfer::area_of_node, user_name};
 use crate::api::{
     Counted, Destroyed, Find, Found, List, Page, RevokeOthers, RevokeUser, RevokedUser, Session, SetTtl, Which,
 };
@@ -60,7 +60,8 @@ pub async fn destroy(node: Node, Body(Find { namespace, id, values: _ }): Body<F
 
 pub async fn revoke(node: Node, Body(body): Body<RevokeUser>) -> Answer<RevokedUser> {
     let RevokeUser { namespace, user, wait_ms } = body;
-    let (user, namespace) = (unescape(&user), node.namespace(&namespace)?);
+    let namespace = node.namespace(&namespace)?;
+    let user = user_name::resolve(&node, namespace.id, &user).await?;
     let wait_ms = wait_ms.unwrap_or(WAIT_MS);
     if user.is_empty() || wait_ms > WAIT_MS_MAX {
         let mend = format!("specify a user, and a wait of at most {WAIT_MS_MAX} ms for other regions");
@@ -91,7 +92,8 @@ pub async fn revoke(node: Node, Body(body): Body<RevokeUser>) -> Answer<RevokedU
 /// A revocation cannot spare a session, so each of the others is destroyed by itself. Logins that are under way go on.
 pub async fn revoke_others(node: Node, Body(body): Body<RevokeOthers>) -> Answer<Destroyed> {
     let RevokeOthers { namespace, user, except } = body;
-    let (user, namespace) = (unescape(&user), node.namespace(&namespace)?);
+    let namespace = node.namespace(&namespace)?;
+    let user = user_name::resolve(&node, namespace.id, &user).await?;
     if user.is_empty() {
         return Err(HttpError::new(StatusCode::BAD_REQUEST, "the user to revoke is empty", "specify a user"));
     }
@@ -128,14 +130,14 @@ pub async fn count(node: Node, Extension(caller): Extension<Caller>, Body(which)
         return Err(HttpError::new(StatusCode::FORBIDDEN, error, "count by user, label or expiry instead"));
     }
     let namespace = node.namespace(&which.namespace)?.id;
-    let counted = node.backend.count_sessions(namespace, filter(&node, which)).await?;
+    let counted = node.backend.count_sessions(namespace, filter(&node, which).await?).await?;
     Ok(Json(Counted { sessions: counted.sessions, bytes: counted.bytes }))
 }
 
 pub async fn list(node: Node, Body(List { which, limit, from, show_ids, listed_as }): Body<List>) -> Answer<Page> {
     let namespace = node.namespace(&which.namespace)?.id;
     let limit = limit.unwrap_or(LIMIT).clamp(1, LIMIT_MAX);
-    let scan = Scan::new(&node, namespace, filter(&node, which));
+    let scan = Scan::new(&node, namespace, filter(&node, which).await?);
     let region = node.backend.topology().region.clone();
     let name = |id: &[u8]| if show_ids { escape(id) } else { region.mint_key.pseudonym(namespace, id) };
     let area = Horizon::of(&*node.backend, namespace).and_then(|_| area_of_node(&node));
@@ -160,17 +162,21 @@ pub async fn list(node: Node, Body(List { which, limit, from, show_ids, listed_a
     Ok(Json(page))
 }
 
-fn filter(node: &Node, which: Which) -> Filter {
-    let Which { namespace: _, user, label, expiring_within_ms, pattern } = which;
+async fn filter(node: &Node, which: Which) -> Result<Filter, HttpError> {
+    let Which { namespace, user, label, expiring_within_ms, pattern } = which;
     let bytes = |text: String| unescape(&text).into_boxed_slice();
-    Filter {
-        user: user.map(bytes),
+    let user = match user {
+        Some(user) => Some(user_name::resolve(node, node.namespace(&namespace)?.id, &user).await?.into()),
+        None => None,
+    };
+    Ok(Filter {
+        user,
         label: label.map(|(name, value)| (bytes(name), bytes(value))),
         expiring_before: expiring_within_ms.map(|ms| node.backend.now_ms().saturating_add(ms)),
         kind: None,
         // Not unescaped: in a glob, a backslash has its own meaning.
         pattern: pattern.map(|pattern| pattern.into_bytes().into()),
-    }
+    })
 }
 
 /// An operator's write. The audit log names the session by a keyed hash instead of its id.

@@ -1,5 +1,24 @@
 //! Escapes arbitrary bytes as printable text, and back, since ids and values may be anything.
 
+/// Control characters, line separators, and Unicode's `Bidi_Control` characters, which reorder the text around them.
+fn is_unprintable(letter: char) -> bool {
+    letter.is_control()
+        || matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Makes one line safe for a terminal or spreadsheet. It uses JSON's `\uXXXX`, so a line of JSON keeps its meaning.
+pub fn printable(line: &str) -> String {
+    let mut out = String::with_capacity(line.len());
+    for letter in line.chars() {
+        if is_unprintable(letter) {
+            out.push_str(&format!("\\u{:04x}", u32::from(letter)));
+        } else {
+            out.push(letter);
+        }
+    }
+    out
+}
+
 /// Escapes bytes: printable text stays, a backslash is doubled, and every other byte becomes `\xNN`.
 pub fn escape(bytes: &[u8]) -> String {
     let escaped = |byte: u8| format!("\\x{byte:02x}");
@@ -8,7 +27,7 @@ pub fn escape(bytes: &[u8]) -> String {
         for letter in chunk.valid().chars() {
             match letter {
                 '\\' => out.push_str("\\\\"),
-                letter if letter.is_control() => out.extend(letter.to_string().bytes().map(escaped)),
+                letter if is_unprintable(letter) => out.extend(letter.to_string().bytes().map(escaped)),
                 letter => out.push(letter),
             }
         }

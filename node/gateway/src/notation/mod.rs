@@ -6,7 +6,7 @@ mod policy;
 mod settings;
 mod size;
 
-pub use bytes::{escape, unescape};
+pub use bytes::{escape, printable, unescape};
 pub use duration::{about, parse_duration, show_duration};
 pub use policy::{Setting, SettingError, change};
 pub use settings::SETTINGS;

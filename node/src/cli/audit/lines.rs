@@ -3,7 +3,10 @@
 use super::source::Found;
 use crate::cli::output::table;
 use sojourn_admin::api::audit::{Line, Outcome, VerifiedAudit};
-use sojourn_gateway::{audit::Report, notation::escape};
+use sojourn_gateway::{
+    audit::Report,
+    notation::{escape, printable},
+};
 use std::collections::BTreeSet;
 
 const HEADINGS: [&str; 7] = ["TIME", "NODE", "WHO", "FROM", "ACTION", "OUTCOME", "TARGET"];
@@ -99,7 +102,7 @@ pub fn csv(line: &Line) -> String {
 /// A quoted cell. What spreadsheets would take for a formula begins with an apostrophe.
 fn cell(text: &str) -> String {
     let is_formula = text.starts_with(['=', '+', '-', '@', '\t', '\r', '\n']);
-    format!("\"{}{}\"", if is_formula { "'" } else { "" }, text.replace('"', "\"\""))
+    format!("\"{}{}\"", if is_formula { "'" } else { "" }, printable(text).replace('"', "\"\""))
 }
 
 /// The result of a check that found nothing wrong.
@@ -170,5 +173,10 @@ mod tests {
             "\"2026-12-31T23:59:59.123Z\",\"5\",\"na-0\",\"'=cmd|'/C calc'!A0\",\"admin\",\"10.0.0.7\",\"session.revoke\",\
              \"namespace=shop user=#00ff\",\"failed\",\"he said \"\"no\"\", twice\",\"1\"\n"
         );
+    }
+
+    #[test]
+    fn csv_has_no_control_characters() {
+        assert_eq!(cell("a\x1b[2J\n\u{202e}"), r#""a\u001b[2J\u000a\u202e""#);
     }
 }

@@ -3,7 +3,7 @@
 use crate::cli::output::{self, counted};
 use sojourn_admin::api::{MigrationList, MigrationStatus, StoreStatus};
 use sojourn_core::migration::Phase;
-use sojourn_gateway::notation::{about, about_bytes, show_duration};
+use sojourn_gateway::notation::{about, about_bytes, printable, show_duration};
 use std::{collections::BTreeMap, fmt::Write};
 
 /// How many of the sessions are named that the old store does not take.
@@ -65,6 +65,7 @@ pub fn status(status: &MigrationStatus) -> String {
         line("rejected", &format!("{} sessions, which the old store did not take, {end}:", status.refused.len()));
     }
     for (session, reason) in status.refused.iter().take(REFUSED_NAMED) {
+        let (session, reason) = (printable(session), printable(reason));
         line("", &format!("{session}: {reason}"));
     }
     if let Some(trouble) = progress.trouble.as_ref().filter(|_| is_copying) {

@@ -9,6 +9,7 @@ use crate::cli::{
 };
 use clap::Args;
 use sojourn_admin::api::PortableSession;
+use sojourn_gateway::notation::printable;
 use std::{io::Write, path::PathBuf};
 
 /// Export the sessions of a namespace as JSON Lines
@@ -66,7 +67,7 @@ pub async fn run(args: ExportArgs) -> anyhow::Result<()> {
 fn lines(sessions: &[PortableSession]) -> anyhow::Result<Vec<u8>> {
     let mut lines = Vec::new();
     for session in sessions {
-        serde_json::to_writer(&mut lines, session)?;
+        lines.extend_from_slice(printable(&serde_json::to_string(session)?).as_bytes());
         lines.push(b'\n');
     }
     Ok(lines)
