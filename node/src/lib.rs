@@ -21,3 +21,6 @@ mod small_file;
 pub mod telemetry;
 pub mod wan;
 mod wrong_clock;
+
+/// The version and, if the build knew it, the commit: `0.5.0 (1a2b3c4)`.
+const VERSION: &str = env!("BUILD_VERSION");

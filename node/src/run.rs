@@ -218,6 +218,7 @@ impl Running {
         listeners: Listeners,
         (request, rebuilt): (&RebuildRequest, &mut Option<Result<(), NotRebuilt>>),
     ) -> anyhow::Result<Self> {
+        sojourn_cluster::status::VERSION.get_or_init(|| crate::VERSION);
         let shares = ConnectionLimits::of(raise_open_files())?;
         let (close, closing) = watch::channel(false);
         let (stop, stopped) = watch::channel(false);

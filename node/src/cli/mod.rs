@@ -55,7 +55,7 @@ Exit codes:
 ///
 /// To try it, run `sojourn dev`: it starts a local cluster without configuration and prints how to connect.
 #[derive(Debug, Parser)]
-#[command(name = "sojourn", version, after_help = EXIT_CODES)]
+#[command(name = "sojourn", version = crate::VERSION, after_help = EXIT_CODES)]
 #[command(subcommand_required = true, arg_required_else_help = true)]
 struct Cli {
     #[command(subcommand)]

@@ -9,6 +9,7 @@ fn commands_accept_it_or_say_what_is_wrong() {
     backups(&world);
     configurations(&world);
     names(&world);
+    version(&world);
 }
 
 fn file(world: &Cluster, name: &str, contents: &str) -> String {
@@ -85,4 +86,15 @@ fn names(world: &Cluster) {
         let shown = world.done(command).out;
         assert!(shown.contains("odd") && !shown.contains(['\x1b', '\u{9b}', '\u{202e}']), "{command:?}: {shown:?}");
     }
+}
+
+fn version(world: &Cluster) {
+    let printed = sojourn_test_kit::said(crate::sojourn().arg("--version")).done();
+    assert_eq!(printed.trim(), concat!("sojourn ", env!("BUILD_VERSION")));
+    assert_eq!(
+        printed.split_whitespace().nth(1),
+        Some(env!("CARGO_PKG_VERSION")),
+        "packages take their version from it"
+    );
+    assert_eq!(world.get("/v1/status")["members"][0]["version"], env!("BUILD_VERSION"));
 }

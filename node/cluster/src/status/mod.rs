@@ -14,10 +14,13 @@ use sojourn_core::{
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, atomic::AtomicU64},
+    sync::{Arc, OnceLock, atomic::AtomicU64},
 };
 
 pub use sojourn_core::placement::GroupName;
+
+/// The version in a node's status. The binary sets it, so that a commit does not rebuild this crate.
+pub static VERSION: OnceLock<&str> = OnceLock::new();
 
 /// The region as a whole.
 #[derive(Clone, Debug)]

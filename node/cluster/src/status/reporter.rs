@@ -183,7 +183,7 @@ impl Reporter {
         let system = (GroupName::System, self.host.system.figures());
         let Load { busy_permille, advice } = *self.load.lock();
         NodeStatus {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: super::VERSION.get().copied().unwrap_or(env!("CARGO_PKG_VERSION")).to_owned(),
             up_ms: millis(self.host.env.clock.boot() - self.started),
             ready: self.host.is_ready(),
             busy_permille,
