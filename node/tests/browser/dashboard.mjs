@@ -342,8 +342,23 @@ const large = {
       await shows(cell(page, "apac", "State"), [state]);
       await headline(page, `No alerts yet, but check ${level === "critical" ? "apac" : "na-412"}`);
       // The lag from apac is 43 s, and from eu 96 ms.
-      await shows(chart(page, "Replication lag").locator(".highest"), [state.endsWith("failed over") ? "100 ms" : "60.0 s"]);
+      await shows(chart(page, "Replication lag").locator(".highest"), ["60.0 s"]);
       for (const name of ["Regions at a glance", "Map"]) await page.getByRole("list", { name }).locator(`.${level}`, { hasText: `apac${state}` }).waitFor();
+      await page.context().close();
+    }
+  },
+
+  async "an outage shows the data-loss window and the nodes of all regions"() {
+    const remote_nodes = { eu: ["eu-0", "eu-1"], apac: ["apac-0"] };
+    const elsewhere = { eu: { per_s: 1, silent: ["eu-1"], versions: { "eu-0": "0.5.0 (1a2b3c4)" } } };
+    const failedOver = { phase: "open", away: true, diverged: true, cut: [{ ms: 300 }, { ms: 1_400 }] };
+    for (const [apac, expected] of [[{ silent_ms: 42_000 }, "up to 43.0 s"], [failedOver, "up to 1.4 s"]]) {
+      const world = { ...picture().world, regions: [region(0, "na"), region(1, "eu"), region(2, "apac", apac)] };
+      const page = await open({}, generated({ world, remote_nodes, elsewhere }));
+      await shows(cell(page, "apac", "Data-loss window"), [expected]);
+      await shows(cell(page, "eu-0", "Version"), ["0.5.0 (1a2b3c4)"]);
+      await shows(cell(page, "eu-1", "State"), ["not responding"]);
+      await shows(cell(page, "apac-0", "State"), ["unreachable"]);
       await page.context().close();
     }
   },

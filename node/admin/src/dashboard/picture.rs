@@ -31,6 +31,8 @@ pub struct Picture {
     pub world: Option<Regions>,
     /// What the other regions do, by their names. Those that do not tell are missing.
     pub elsewhere: BTreeMap<String, RegionLoad>,
+    /// The names of their nodes, as last reported.
+    pub remote_nodes: BTreeMap<String, Vec<String>>,
     /// How old this region's copies of another region's sessions are at most, in ms.
     pub lags_ms: BTreeMap<String, u64>,
     /// Shards whose leader needs a lease and has none. Only for programs: people get an alert.
@@ -125,6 +127,8 @@ pub struct RegionLoad {
     pub load: Load,
     /// Those that do not.
     pub silent: Vec<String>,
+    /// The version of each node that reports one.
+    pub versions: BTreeMap<String, String>,
 }
 
 impl Load {

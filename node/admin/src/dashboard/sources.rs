@@ -166,13 +166,20 @@ impl Watcher {
         let regions = world.iter().flat_map(|world| &world.regions);
         let names: BTreeMap<u16, String> = regions.map(|known| (known.id, known.region.clone())).collect();
         let load = |(region, told): (RegionId, Option<RegionActivity>)| {
-            let RegionActivity { operations, silent, names: of_nodes } = told?;
+            let RegionActivity { operations, silent, names: of_nodes, versions } = told?;
+            let versions = versions
+                .into_iter()
+                .filter_map(|(node, version)| Some((of_nodes.get(&node)?.clone(), version)))
+                .collect();
             self.node.names.lock().insert(region, of_nodes);
-            Some((names.get(&region.0)?.clone(), RegionLoad { load: Load::of(&operations), silent }))
+            Some((names.get(&region.0)?.clone(), RegionLoad { load: Load::of(&operations), silent, versions }))
         };
         let loads: BTreeMap<String, RegionLoad> = elsewhere.into_iter().filter_map(load).collect();
+        let nodes_of = |id: &u16| Some(self.node.names.lock().get(&RegionId(*id))?.values().cloned().collect());
+        let remote_nodes = names.iter().filter_map(|(id, name)| Some((name.clone(), nodes_of(id)?))).collect();
         let places = self.places();
         self.learn(|known| {
+            known.picture.remote_nodes = remote_nodes;
             (known.picture.places, known.picture.elsewhere) = (places, loads);
             (known.picture.world, known.namespaces) = (world, namespaces);
             // Without a leader that answers, what is known stays.

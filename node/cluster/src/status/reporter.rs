@@ -16,7 +16,7 @@ use crate::{
         remote,
     },
 };
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use parking_lot::Mutex;
 use sojourn_consensus::raft::{GroupFigures, Role};
 use sojourn_core::{NodeId, RegionId, Slot, placement::GroupName, region::RegionState};
@@ -160,8 +160,11 @@ impl Reporter {
     pub(crate) async fn region_activity(&self) -> RegionActivity {
         let region = self.host.region();
         let names = region.members.values().map(|member| (member.id, member.name.clone())).collect();
-        let mut all = RegionActivity { names, ..RegionActivity::default() };
-        for (node, told) in self.activity().await {
+        let statuses = self.ask_members(&region, local::STATUS, |this| Some(this.node_status()));
+        let (statuses, activity) = join(statuses, self.activity()).await;
+        let versions = statuses.into_iter().filter_map(|(node, status)| Some((node, status?.version))).collect();
+        let mut all = RegionActivity { names, versions, ..RegionActivity::default() };
+        for (node, told) in activity {
             match told {
                 Some(told) => told.operations.values().for_each(|one| all.operations.add(one)),
                 None => all.silent.extend(region.members.get(&node).map(|member| member.name.clone())),

@@ -5,8 +5,8 @@ import { clockTime, date, time } from "./format.js";
 import { chartStart, history } from "./history.js";
 
 /**
- * @typedef {{ name: string, values?: import("./history.js").Series, now?: number, mayClip?: boolean }} Line Recorded values, and
- *   the current one. A line that may clip does not affect the scale.
+ * @typedef {{ name: string, values?: import("./history.js").Series, now?: number }} Line Recorded values, and
+ *   the current one.
  * @typedef {{ from: number, to: number }} Period In ms since the Unix epoch.
  * @typedef {Period & { title: string, kind: string }} Mark
  */
@@ -115,7 +115,7 @@ function shade({ title, kind, from, to }, period) {
 export function chart({ title, lines, format, now, redraw, top, marks = [] }) {
   const period = { from: chartStart(now), to: now };
   const points = lines.map((line) => pointsOf(line, period));
-  const axisTop = top ?? roundUp(Math.max(0, ...points.filter((_, index) => !lines[index].mayClip).map(highest)));
+  const axisTop = top ?? roundUp(Math.max(0, ...points.map(highest)));
   const [times, shaded] = [ticks(period), marks.filter(({ to }) => to > period.from)];
   const vertical = (/** @type {number} */ at) => `M${(share(at, period) * WIDTH).toFixed(1)} 0V${HEIGHT}`;
   const onpointermove = (/** @type {PointerEvent & { currentTarget: Element }} */ event) => {

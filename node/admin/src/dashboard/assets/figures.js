@@ -13,10 +13,8 @@ const marks = ({ at, alerts, past }) =>
 /** One line per remote region. Where the node has no history per region (30 days, or before a restart), it has the maximum. */
 function lagLines({ world, lags_ms }) {
   const remote = (world?.regions ?? []).filter(({ region, phase }) => region !== world.here && phase !== "forgotten");
-  // The lag from a failed-over region grows until it returns, and would flatten the other lines.
-  const anyServes = remote.some(({ phase }) => phase === "serving");
-  const lines = remote.sort((one, other) => byName(one.region, other.region)).map(({ region, phase }) =>
-    ({ name: `from ${region}`, values: history.lags_ms?.[region], now: lags_ms[region], mayClip: anyServes && phase === "open" }));
+  const lines = remote.sort((one, other) => byName(one.region, other.region)).map(({ region }) =>
+    ({ name: `from ${region}`, values: history.lags_ms?.[region], now: lags_ms[region] }));
   const maximum = history.figures.lag_ms ?? [];
   const firstByRegion = maximum.findIndex((_, step) => lines.some(({ values }) => typeof values?.[step] === "number"));
   const earlier = firstByRegion < 0 ? maximum : maximum.slice(0, firstByRegion);

@@ -20,6 +20,22 @@ const DOTS = LAND.map((row, y) => {
 /** The replication lag from a region to this one. */
 const lag = ({ region }, { world, lags_ms }) => (region === world.here ? "local" : lags_ms[region] === undefined ? "unknown" : latency(lags_ms[region]));
 
+/** A longer window means that a shard never replicated anything. */
+const UNBOUNDED_MS = 20 * 365 * 86_400_000;
+
+/**
+ * The period from which a lost region's writes may be missing. Until a failover has measured it, the replication lag bounds it.
+ * @param {{ region: string, away: boolean, diverged: boolean, silent_ms?: number, cut?: { ms: number }[] }} row
+ * @param {{ lags_ms: Record<string, number> }} picture
+ * @returns {string | null}
+ */
+function dataLossWindow(row, { lags_ms }) {
+  if (!row.away && !row.diverged && !isUnreachable(row)) return null;
+  const ms = (row.away || row.diverged) && row.cut?.length ? Math.max(...row.cut.map((shard) => shard.ms)) : lags_ms[row.region];
+  if (ms === undefined || ms >= UNBOUNDED_MS) return "unknown";
+  return ms === 0 ? "none" : `up to ${latency(ms)}`;
+}
+
 function mark(region, picture) {
   const at = picture.places[region.region];
   if (!at) return null;
@@ -72,6 +88,7 @@ const regions = new Table("Regions", [
   ["Epoch", ({ row }) => count(row.epoch), true],
   ["Lease", ({ row, picture }) => lease(row, picture.world)],
   ["Replication lag", ({ row, picture }) => lag(row, picture), true],
+  ["Data-loss window", ({ row, picture }) => dataLossWindow(row, picture), true],
   ["Home sessions", ({ row }) => [count(row.homes), row.residency?.uncounted && h("small", null, " excluding pinned")], true],
   ["Requests/s", ({ row, picture }) => rate(load(row, picture).per_s), true],
   ["p99", ({ row, picture }) => latency(load(row, picture).p99_ms), true],
@@ -79,14 +96,37 @@ const regions = new Table("Regions", [
   ["Actions", acts],
 ]);
 
+const remoteNodes = new Table("Other regions' members", [
+  ["Node", ({ node }) => node],
+  ["Region", ({ region }) => region],
+  ["State", ({ level, label }) => h("span", { class: level }, label)],
+  ["Version", ({ version }) => version ?? "–"],
+]);
+
+/**
+ * The nodes of another region. Those of an unreachable one are listed as it last reported them.
+ * @param {{ region: string, phase: string }} row
+ * @param {{ remote_nodes?: Record<string, string[]>, elsewhere: Record<string, { silent: string[], versions?: Record<string, string> }> }} picture
+ * @returns {object[]}
+ */
+function nodesOf({ region, phase }, { remote_nodes = {}, elsewhere }) {
+  const report = elsewhere[region];
+  return (phase === "forgotten" ? [] : remote_nodes[region] ?? []).map((node) => {
+    const label = !report ? "unreachable" : report.silent.includes(node) ? "not responding" : "up";
+    return { key: `${region} ${node}`, node, region, label, level: label === "up" ? "ok" : "warning", version: report?.versions?.[node] };
+  });
+}
+
 export function world(picture, redraw) {
-  regions.redraw = redraw;
+  [regions.redraw, remoteNodes.redraw] = [redraw, redraw];
   const rows = (picture.world?.regions ?? []).map((region) => ({ key: region.region, ...region, ...regionStatus(region, picture) }));
   // A single region has no replication lag, lease or failover.
   if (rows.length < 2) return null;
+  const nodes = rows.flatMap((row) => nodesOf(row, picture)).sort(worstFirst);
   return [
     h("h2", { id: "world-title" }, "Regions"),
     regions.view(rows.sort(worstFirst).map((row) => ({ key: row.key, row, picture }))),
+    nodes.length > 0 && h("div", { key: "nodes" }, remoteNodes.view(nodes)),
     picture.world.conflicts > 0 && h("p", { class: "soft" },
       `The conflict log has ${many(picture.world.conflicts, "entry", "entries")} for sessions written in two regions independently. See both values with `,
       h("code", null, "sojourn region conflicts"), "."),

@@ -62,12 +62,14 @@ pub struct RegionActivity {
     pub silent: Vec<String>,
     /// The names of all its nodes, which other regions know by their numbers. Empty before format 10.
     pub names: BTreeMap<NodeId, String>,
+    /// The versions of those that respond. Empty before format 13.
+    pub versions: BTreeMap<NodeId, String>,
 }
 
 wire_struct!(NodeActivity { operations, shards, @10 health });
 wire_struct!(OperationActivity { ok, refused, unavailable, per_s, times_us });
 wire_struct!(ShardActivity { sessions, created_per_s, expired_per_s, destroyed_per_s });
-wire_struct!(RegionActivity { operations, silent, @10 names });
+wire_struct!(RegionActivity { operations, silent, @10 names, @13 versions });
 
 impl OperationActivity {
     /// Adds other operations, or those of another node.
