@@ -9,7 +9,7 @@ use sojourn_cluster::{
     node::RegionNode,
     pipeline::{memory_guard::MemoryGuard, store::Store},
 };
-use sojourn_storage::env::memory_bytes;
+use sojourn_storage::env::{machine_memory_bytes, memory_bytes};
 use std::{sync::Arc, time::Duration};
 
 /// How often memory is measured.
@@ -29,7 +29,8 @@ pub fn start(node: &RegionNode, config: &NodeConfig, registry: &Registry) -> any
         Ok(gauge)
     };
     let limit_bytes = config.total_memory_bytes();
-    gauge("memory_limit_bytes", "Memory that the process may use.")?.set(limit_bytes.cast_signed());
+    let limit = gauge("memory_limit_bytes", "Memory that the process may use.")?;
+    limit.set(limit_bytes.cast_signed());
     let full = gauge("memory_full", "Whether the region refuses new sessions because this node is low on memory.")?;
     let corrupt =
         gauge("storage_corrupt", "Whether the node has found corruption in its files and is not rebuilt yet.")?;
@@ -46,7 +47,16 @@ pub fn start(node: &RegionNode, config: &NodeConfig, registry: &Registry) -> any
     let (controllers, guard) = (&node.host.until_handover, MemoryGuard::new(limit_bytes));
     controllers.spawn(Scrub { host: host.clone(), storage: storage.clone(), scrubbed });
     controllers.spawn(DuplicateIdCheck::new(store.clone()));
-    controllers.spawn(MemoryCheck { host, store, storage, guard, full, corrupt });
+    controllers.spawn(MemoryCheck {
+        host,
+        store,
+        storage,
+        guard,
+        configured_bytes: config.total_memory_bytes_max.unwrap_or(u64::MAX),
+        limit,
+        full,
+        corrupt,
+    });
     Ok(())
 }
 
@@ -56,6 +66,8 @@ struct MemoryCheck {
     store: Store,
     storage: Arc<LocalStorage>,
     guard: MemoryGuard,
+    configured_bytes: u64,
+    limit: IntGauge,
     full: IntGauge,
     corrupt: IntGauge,
 }
@@ -68,10 +80,24 @@ impl Controller for MemoryCheck {
     }
 
     async fn step(&mut self) -> StepResult {
+        // A container can be resized while it runs.
+        let limit_bytes = machine_memory_bytes().min(self.configured_bytes);
+        self.guard.set_limit(limit_bytes);
+        self.limit.set(limit_bytes.cast_signed());
+        if self.guard.is_tight(memory_bytes()) {
+            return_freed_memory();
+        }
         self.full.set(self.guard.check(&self.store, &self.storage, memory_bytes()).into());
         self.corrupt.set(self.host.env().corruption.reason().is_some().into());
         Ok(Next::Scheduled)
     }
+}
+
+/// The allocator would keep it for a while, during which it counts as used.
+#[allow(unsafe_code)]
+fn return_freed_memory() {
+    // SAFETY: it has no preconditions, and any thread may call it.
+    unsafe { libmimalloc_sys::mi_collect(true) }
 }
 
 /// Verifies the node's files.

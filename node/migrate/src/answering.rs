@@ -63,7 +63,7 @@ impl SessionMover {
         keys: &[Key],
     ) -> Result<Relayed, Unavailable> {
         let _open = self.gate.read().await;
-        let _locked = self.locks.lock(keys).await;
+        let _locked = self.locks.lock_for_client(keys).await?;
         let Some(served) = self.source(command.key.namespace(), located.home)? else {
             return self.write_here(command).await.map(Relayed::from);
         };
@@ -127,7 +127,7 @@ impl SessionMover {
                 Ok(State::transient(served.home, record).query(now, &|_, _| None, &query).0)
             }
             Course::New { falls_back: true } => {
-                let _locked = self.locks.lock([&key]).await;
+                let _locked = self.locks.lock_for_client(slice::from_ref(&key)).await?;
                 let primary = self.primary(&served, slice::from_ref(&key))?;
                 let steps = self.adoptions(&primary, &served, slice::from_ref(&key)).await?;
                 self.write_all(&primary, &served, steps).await?;

@@ -149,6 +149,10 @@ impl SessionMover {
         limit: u64,
         write: bool,
     ) -> Result<ComparedPage, Unavailable> {
+        if write && !lists_own && served.migration.phase < Phase::Switched && self.backend.is_memory_full() {
+            let reason = "the backfill is paused because a node is low on memory; see `sojourn doctor`";
+            return Err(Unavailable::Refused(reason.to_owned()));
+        }
         let (mut keys, next) = if lists_own {
             self.list_own(served, cursor.as_deref()).await?
         } else {

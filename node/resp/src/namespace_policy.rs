@@ -12,7 +12,7 @@ use sojourn_cluster::backend::{
     admit::{
         Exceeds,
         ids::{BadId, check_ids, for_each_created},
-        quota::check_full,
+        quota::without_room,
     },
     json,
 };
@@ -117,11 +117,7 @@ fn note_refused(
 /// The sessions that writes may add although the namespace is full; none if it has room. A full namespace allows
 /// writes to existing sessions only.
 pub fn excess(server: &Server, namespace: &SelectedNamespace, writes: &[Command]) -> BTreeSet<Key> {
-    let mut created = BTreeSet::new();
-    if !writes.is_empty() && check_full(&server.backend, namespace.id, &namespace.policy).is_some() {
-        for_each_created(writes, |key| created.extend([key.clone()]));
-    }
-    created
+    without_room(&server.backend, namespace.id, &namespace.policy, writes)
 }
 
 /// Those of `keys` under which there is no session.

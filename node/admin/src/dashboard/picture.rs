@@ -97,7 +97,7 @@ pub struct NodeUsage {
 pub struct MemoryUse {
     /// Resident set size.
     pub resident_mib: u64,
-    /// The machine's memory or the cgroup's limit, whichever is lower, when the node started.
+    /// The limit that the memory guard follows.
     pub limit_mib: u64,
 }
 

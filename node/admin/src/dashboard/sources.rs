@@ -82,7 +82,8 @@ impl Watcher {
         let name = region.members.get(&this).map_or_else(String::new, |member| member.name.clone());
         let metrics = self.node.metrics.text().unwrap_or_default();
         let figures = Figures::judged(&metrics);
-        *self.memory.lock() = MemoryUse::of(&metrics, self.memory_limit_bytes);
+        *self.memory.lock() =
+            MemoryUse::of(&metrics, figures.sum("sojourn_memory_limit_bytes").unwrap_or_default() as u64);
         self.figures.lock().clone_from(&figures);
         let (own, mut records) = (self.own_activity(), Vec::new());
         self.learn(|known| {

@@ -25,7 +25,6 @@ use serde_json::Value;
 use sojourn_cluster::{backend::Backend, node::RegionNode};
 use sojourn_core::region::RegionState;
 use sojourn_gateway::health::{Alert, Alerts, Figures};
-use sojourn_storage::env::machine_memory_bytes;
 use std::{
     collections::BTreeSet,
     path::PathBuf,
@@ -49,7 +48,6 @@ pub struct Watcher {
     pub(super) figures: Mutex<Figures>,
     /// The node's own memory, as last measured.
     pub(super) memory: Mutex<Option<MemoryUse>>,
-    pub(super) memory_limit_bytes: u64,
     /// The node's own counters in the last minute.
     pub(super) rates: Mutex<Rates>,
     /// When all other regions last told the names of their nodes.
@@ -184,7 +182,6 @@ impl Watcher {
             judge,
             figures: Mutex::default(),
             memory: Mutex::default(),
-            memory_limit_bytes: machine_memory_bytes(),
             rates: Mutex::default(),
             named_at: Mutex::default(),
             known: Mutex::new(known),

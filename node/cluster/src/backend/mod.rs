@@ -357,6 +357,11 @@ pub trait Backend: Send + Sync + 'static {
         false
     }
 
+    /// Whether the memory kept for short-lived keys is used up too.
+    fn is_memory_exhausted(&self) -> bool {
+        false
+    }
+
     /// Changes the region's agreed state.
     fn change_region(&self, command: RegionCommand) -> BoxFuture<'static, Result<RegionOutcome, Unavailable>>;
 

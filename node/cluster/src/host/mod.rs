@@ -9,7 +9,10 @@ pub mod storage;
 pub use options::NodeOptions;
 
 use crate::{
-    backend::Unavailable,
+    backend::{
+        Unavailable,
+        admit::memory_full::{MemoryFull, MemoryPressure},
+    },
     controller::ControllerGroup,
     routing::{RemoteRegions, SessionRouter, waits::WaitReason},
     rpc::{Peers, region_client::RegionClient},
@@ -36,6 +39,8 @@ use tokio::sync::watch;
 
 /// See the module's documentation.
 pub struct Host {
+    /// What the nodes of the region have reported about their memory.
+    pub(crate) memory_full: MemoryFull,
     pub(crate) env: Env,
     pub(crate) clock: Arc<SlewedClock>,
     /// How the clocks of this node and of the others differ.
@@ -98,6 +103,15 @@ impl Host {
         // Who is ready is given shards to lead, and would refuse their requests without a lease.
         let may_answer = self.router().is_ok() && !self.leases.is_first_awaited();
         region.world != 0 && may_answer && !self.is_stopping() && self.placed_here(&region).iter().all(led)
+    }
+
+    /// Whether any node of the region is that short of memory.
+    pub(crate) fn has_memory_pressure(&self, level: MemoryPressure) -> bool {
+        self.memory_full.holds(level, || self.env.clock.boot())
+    }
+
+    pub(crate) fn report_memory_pressure(&self, level: MemoryPressure) {
+        self.memory_full.report(level, self.env.clock.boot());
     }
 
     /// Completes once this node can answer.

@@ -90,6 +90,7 @@ impl RegionNode {
         let host = Arc::new(Host {
             peers: Peers { rpc, written: options.proposer.written.clone() },
             leases: Arc::new(Leases::new(env.clock.clone())),
+            memory_full: Default::default(),
             shards: Shards::default(),
             router: OnceLock::new(),
             until_handover: controllers.group(),

@@ -55,6 +55,10 @@ impl Backend for Pipeline {
         self.codec.store.is_memory_full()
     }
 
+    fn is_memory_exhausted(&self) -> bool {
+        self.codec.store.is_memory_exhausted()
+    }
+
     fn expired_sessions(&self) -> u64 {
         self.codec.store.expired_sessions()
     }

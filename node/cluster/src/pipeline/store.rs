@@ -10,7 +10,7 @@ use super::{
 use crate::{
     backend::{
         Backend, Read, Results, SPREAD_MS_MAX, Topology, Unavailable,
-        admit::Admission,
+        admit::{Admission, memory_full::MemoryPressure},
         asking,
         bulk::{BulkOperation, BulkOutcome, revocation_of, shard_keys},
         holding,
@@ -65,8 +65,8 @@ impl Store {
         handlers.on(local::LEADER, &self.route, |route, shard, reply| {
             reply.send(&route.own_lead(shard).map(|lead| (lead.term, lead.node)))
         });
-        handlers
-            .on(local::MEMORY_FULL, self, |store, (), _| store.admit.memory_full.report(store.host.env.clock.boot()));
+        handlers.on(local::MEMORY_FULL, self, |store, (), _| store.host.report_memory_pressure(MemoryPressure::Full));
+        handlers.on(local::MEMORY_PRESSURE, self, |store, level, _| store.host.report_memory_pressure(level));
         handlers.spawn(local::SHARD_REPORT, self, |store, shard| async move { Ok(store.report_here(shard).await) });
     }
 
@@ -203,7 +203,11 @@ impl Backend for Store {
     }
 
     fn is_memory_full(&self) -> bool {
-        self.admit.memory_full.holds(|| self.host.env.clock.boot())
+        self.host.has_memory_pressure(MemoryPressure::Full)
+    }
+
+    fn is_memory_exhausted(&self) -> bool {
+        self.host.has_memory_pressure(MemoryPressure::Exhausted)
     }
 
     fn expired_sessions(&self) -> u64 {

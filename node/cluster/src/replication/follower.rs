@@ -4,6 +4,7 @@
 use super::{
     digest_schedule,
     followers::{Event, Followers},
+    shedding::Shedding,
 };
 use crate::{
     host::{Host, led_shards::LeaderShard},
@@ -154,7 +155,7 @@ impl Follower {
             tracing::debug!(region = region.0, shard = shard.0, reason = %ended, "replication stream ended");
             self.misses = if matches!(ended, Ended::NotLeader) { self.misses.wrapping_add(1) } else { 0 };
             sleep(match ended {
-                Ended::Barred(_) => BARRED_PAUSE,
+                Ended::Barred(_) | Ended::NoMemory(_) => BARRED_PAUSE,
                 // Usually some slots have moved. Resume quickly: the age of the replicas is unknown in between.
                 Ended::Turned | Ended::Over | Ended::Upgraded => RESUME_PAUSE,
                 Ended::MissingBase(keys) => {
@@ -266,6 +267,9 @@ impl Follower {
                 // The next stream starts another copy.
                 return if matches!(reply, CopyReply::BeginAnew) { Ok(changed) } else { Err(Ended::NotLeader) };
             };
+            if self.lacks_memory_for(&records) {
+                return Err(Ended::NoMemory(std::io::ErrorKind::OutOfMemory.into()));
+            }
             let span = Span { until: until.clone(), slots, ..copy.span };
             let homes = self.accepted_homes(homes)?;
             let world = self.directory.control_state();
@@ -360,6 +364,7 @@ impl Follower {
             self.peers.notify(remote::TICK, node, &tick);
         };
         let (mut unpacker, mut parts) = (Unpacker::new().map_err(Ended::NoMemory)?, Vec::new());
+        let mut shedding = Shedding::default();
         let mut silent_at = Instant::now() + SILENCE_MAX;
         let pause = digest_schedule::pause(self.compare_every);
         // Streams start comparing at different times, to spread the load.
@@ -439,6 +444,13 @@ impl Follower {
                     let Batch { after, next, as_of, echo_ms, end_index, is_awaited, acts, records, edits, old_stores, turned } =
                         decode_in(version, &std::mem::take(&mut parts).concat())?;
                     let acts = self.accepted_homes(acts)?;
+                    if let Some(piece) = shedding.deletions(self, logged, &records)? {
+                        if !piece.records().is_empty() {
+                            self.absorb(0, acts, piece, false).await?;
+                        }
+                        taken_bytes += body.len() as u64;
+                        continue;
+                    }
                     if after != told {
                         return Err(Ended::Gap);
                     }

@@ -11,5 +11,6 @@ pub(crate) mod followers;
 mod latest;
 pub mod revocations;
 pub(crate) mod sender;
+mod shedding;
 
 pub use sender::StreamBounds;

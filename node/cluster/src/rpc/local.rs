@@ -11,7 +11,10 @@ use super::{
         status::NodeStatus,
     },
 };
-use crate::backend::moving::{MovingAnswer, MovingRequest};
+use crate::backend::{
+    admit::memory_full::MemoryPressure,
+    moving::{MovingAnswer, MovingRequest},
+};
 use sojourn_consensus::raft::{NotTransferred, RebuildMark};
 use sojourn_core::{
     Answer, Key, NamespaceId, NodeId, Outcome, Record, RegionId, ShardId, Slot,
@@ -103,6 +106,9 @@ pub const REBUILD_MARK: Call<Plain<(GroupName, NodeId)>, Plain<RebuildMark>> = C
 
 /// The caller has no memory for new sessions.
 pub const MEMORY_FULL: Call<Empty> = Call::new(37).untagged();
+
+/// The same with a level.
+pub const MEMORY_PRESSURE: Call<Versioned<MemoryPressure>> = Call::new(90).since(13);
 
 /// A published message: namespace, channel, message.
 pub type Published = (sojourn_core::NamespaceId, (Box<[u8]>, Box<[u8]>));

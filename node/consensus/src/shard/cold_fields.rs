@@ -38,6 +38,11 @@ impl ColdFields {
 }
 
 impl Sessions {
+    /// Evicts some fields if the node exceeds its memory budget. Applying an entry does that too, but there may be none.
+    pub fn evict_excess(&self) {
+        self.cold_fields.make_room(&mut self.state.write());
+    }
+
     /// Answers a read at `now`. Also returns the session's key if the session was treated as ended because its
     /// deadline has passed, although no entry has logged that yet.
     ///

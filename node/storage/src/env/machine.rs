@@ -26,13 +26,17 @@ pub fn machine_memory_bytes() -> u64 {
 fn group_memory_bytes(groups: &str, mounted: &Path) -> Option<u64> {
     let limits = groups.lines().filter_map(|line| {
         let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
-        let (root, file) = match controllers {
-            "" => (mounted.to_owned(), "memory.max"),
-            _ if controllers.split(',').any(|one| one == "memory") => (mounted.join("memory"), "memory.limit_in_bytes"),
+        let (root, files): (_, &[&str]) = match controllers {
+            // Above `memory.high` the kernel throttles the process, which costs a node its leaderships.
+            "" => (mounted.to_owned(), &["memory.max", "memory.high"]),
+            _ if controllers.split(',').any(|one| one == "memory") => {
+                (mounted.join("memory"), &["memory.limit_in_bytes"])
+            }
             _ => return None,
         };
         // In a container the path may be that of the host, and only the root is there.
-        let around = Path::new(group.trim_start_matches('/')).ancestors().map(|group| root.join(group).join(file));
+        let around = Path::new(group.trim_start_matches('/')).ancestors().map(|group| root.join(group));
+        let around = around.flat_map(|group| files.iter().map(move |file| group.join(file)));
         // "max" does not parse, and the number that version 1 has for it exceeds the memory of any machine.
         around.filter_map(|file| fs::read_to_string(file).ok()?.trim().parse::<u64>().ok()).min()
     });
@@ -82,6 +86,8 @@ mod tests {
         assert_eq!(found(service), Some(2 << 30), "MemoryMax=2G");
         limit("system.slice", "memory.max", "1073741824\n");
         assert_eq!(found(service), Some(1 << 30), "of the slice");
+        limit("system.slice/sojourn.service", "memory.high", "805306368\n");
+        assert_eq!(found(service), Some(768 << 20), "MemoryHigh=768M");
         limit("", "memory.max", "536870912\n");
         assert_eq!(found("0::/docker/0123\n"), Some(512 << 20), "of a container, whose path is the host's");
         limit("memory/old", "memory.limit_in_bytes", "268435456\n");

@@ -2,8 +2,8 @@
 
 use super::{follow_all, metric};
 use sojourn_test_kit::{
-    cluster::{Cluster, na},
-    until,
+    cluster::{Cluster, eu, na},
+    until, until_found,
 };
 use std::fs;
 
@@ -28,6 +28,10 @@ fn new_sessions_are_refused_before_memory_runs_out_and_a_restart_still_fits() {
     assert!(refusal.as_ref().is_some_and(|it| it.starts_with("-OOM a node is low on memory")), "{refusal:?}");
     let sessions = world.answer_at(na(0), "DBSIZE");
     assert_eq!(world.answer_at(na(0), &format!("SET sess:0:0 {value}! EX 3600")), "+OK", "existing users continue");
+    for lock in ["SET sess:0:0_LOCK host|7 NX", "SET lock:0 owner EX 300 NX"] {
+        assert_eq!(world.redis_at(na(0), lock), "+OK");
+    }
+    assert_eq!(world.answer_at(na(0), "DEL sess:0:0_LOCK lock:0"), ":2");
     assert_eq!(world.answer_at(na(0), "GET sess:0:1"), value);
     assert!(peak_bytes(&world) < LIMIT_BYTES, "{} bytes with {sessions}", peak_bytes(&world));
     assert_eq!(metric(&world, 0, "memory_full"), Some(1.0));
@@ -50,7 +54,46 @@ fn one_full_node_makes_all_refuse_new_sessions_until_it_is_gone() {
         world.redis_at(na(0), &format!("SET sess:{} 1", rand::random::<u64>())).starts_with("-OOM")
     });
     assert_eq!(world.answer_at(na(0), "SET sess:old 2"), "+OK");
+    assert!(world.redis_at(na(0), "SET sess:old_LOCK 1 NX EX 30").starts_with("-OOM"), "the reserve is used up too");
+    let old_store = crate::redis_server();
+    if let Some(store) = &old_store {
+        let mut client = redis::Client::open(format!("redis://{}", store.address)).expect("an address");
+        until("it is stored", || {
+            redis::cmd("SETEX").arg("sess:a").arg(3_600).arg(r#"{"cookie":{}}"#).exec(&mut client).is_ok()
+        });
+        world.done(&["namespace", "create", "shop"]);
+        world.done(&["migrate", "start", "shop", "--url", &format!("redis://{}", store.address)]);
+        world.done(&["migrate", "advance", "shop", "--force"]);
+        world.done(&["migrate", "advance", "shop", "--force"]);
+        until_found(
+            "the backfill pauses",
+            || world.done(&["migrate", "status", "shop"]).out,
+            |status| status.contains("low on memory"),
+        );
+        assert_eq!(world.json(&["session", "count", "-n", "shop"])["sessions"], 0);
+    }
     drop(small);
     let _large = world.regions()[0].join(1, &[]).expect("started");
     until("there is room again", || world.redis_at(na(0), "SET sess:new 1") == "+OK");
+    until("the backfill resumes", || {
+        old_store.is_none() || world.json(&["session", "count", "-n", "shop"])["sessions"] == 1
+    });
+}
+
+#[test]
+fn a_full_region_replicates_only_logouts_and_catches_up_later() {
+    let world = crate::spec("na,eu", 1).dev();
+    let held_in_na = || world.json(&["session", "list", "--show-ids"]).to_string();
+    assert_eq!(world.answer_at(eu(0), "SET sess:old 1"), "+OK");
+    world.wait_for_count(na(0), 1);
+    let small = world.regions()[0].join(1, &[("limits.total_memory_bytes_max", "1MiB".to_owned())]).expect("started");
+    until("na is full", || world.redis_at(na(0), &format!("SET {} 1 PX 1", rand::random::<u64>())).starts_with("-OOM"));
+    // In one slot, so that the logout is behind the login in one stream.
+    assert_eq!(world.answer_at(eu(0), "SET {sess:old}new 2"), "+OK");
+    eprintln!("{}", world.redis_at(eu(0), "DEL sess:old"));
+    until_found("only the logout has arrived", held_in_na, |held| held == "[]");
+    assert_eq!(world.answer_at(na(0), "GET {sess:old}new"), "2");
+    drop(small);
+    let _large = world.regions()[0].join(1, &[]).expect("started");
+    until_found("the login has arrived", held_in_na, |held| held.contains("new"));
 }

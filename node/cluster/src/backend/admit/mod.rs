@@ -5,12 +5,11 @@
 //! where all of its fields are known.
 
 pub mod ids;
-mod memory_full;
+pub(crate) mod memory_full;
 pub mod quota;
 pub mod redaction;
 
 use super::json;
-use memory_full::MemoryFull;
 use parking_lot::Mutex;
 use quota::Quota;
 use sojourn_core::{
@@ -26,8 +25,6 @@ const LOG_EVERY: Duration = Duration::from_secs(10);
 #[derive(Default)]
 pub struct Admission {
     quota: Quota,
-    /// Whether a node of the region has no memory for new sessions.
-    pub(crate) memory_full: MemoryFull,
     size_logged_at: Mutex<Option<Instant>>,
 }
 

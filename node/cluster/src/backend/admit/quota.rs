@@ -3,11 +3,13 @@
 //! Counting reads all shards, so it runs in the background, at most once a second and only while something is
 //! written. A namespace can therefore exceed its limit by what is created within a second.
 
+use super::{ids::for_each_created, memory_full::is_short_lived};
 use crate::backend::Backend;
 use parking_lot::Mutex;
-use sojourn_core::{NamespaceId, policy::Policy, query::Filter, state::Usage};
+use sojourn_core::{Command, Key, NamespaceId, policy::Policy, query::Filter, state::Usage};
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
+    slice,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -41,6 +43,24 @@ pub fn check_full(backend: &Arc<dyn Backend>, namespace: NamespaceId, policy: &P
         return Some(Full::Memory);
     }
     is_reached(backend, namespace, policy).then_some(Full::Namespace)
+}
+
+/// The keys that these writes must not create, for lack of room.
+pub fn without_room(
+    backend: &Arc<dyn Backend>,
+    namespace: NamespaceId,
+    policy: &Policy,
+    writes: &[Command],
+) -> BTreeSet<Key> {
+    let mut keys = BTreeSet::new();
+    if writes.is_empty() || check_full(backend, namespace, policy).is_none() {
+        return keys;
+    }
+    let has_reserve = !backend.is_memory_exhausted() && !is_reached(backend, namespace, policy);
+    for write in writes.iter().filter(|write| !(has_reserve && is_short_lived(&write.key, &write.op))) {
+        for_each_created(slice::from_ref(write), |key| keys.extend([key.clone()]));
+    }
+    keys
 }
 
 /// Starts a new count if the last one is old.
