@@ -548,6 +548,14 @@ operations! {
     /// Follows a forwarded delete whose sender makes it durable, by waiting for its own replica. Answers `Written` with the version
     /// to wait for; `Nothing` if there is no record, or one that [is brief](crate::Record::is_brief).
     LogoutVersion = Own, "get", [];
+    /// Gives a session the user that its value names, and ends it if that user's revocation covers it. Answers `Count`: 0 if the
+    /// session has changed or ended, else 1.
+    SetOwner {
+        /// The version whose value was read.
+        version: Version,
+        /// Its owner.
+        owner: Box<Owner>,
+    } = Own, "patch", [FIELDS];
     /// Writes the [`Note`](crate::migration::Note) about a session, with the session's home region. Answers `Count` with the
     /// number of that region.
     Note {

@@ -90,6 +90,8 @@ pub struct RegionState {
     pub users: Users,
     /// The other key whose ids the region takes, while `world.secret` changes.
     pub other_key: OtherKey,
+    /// The `user_path` by which all of this region's sessions in a namespace are indexed.
+    pub indexed_paths: BTreeMap<NamespaceId, String>,
 }
 
 /// The node that votes for its region in the world's control group.
@@ -124,6 +126,7 @@ impl Default for RegionState {
             slot_moves: SlotMoves::default(),
             users: Users::new(),
             other_key: OtherKey::None,
+            indexed_paths: BTreeMap::new(),
         }
     }
 }
@@ -310,6 +313,11 @@ pub enum RegionCommand {
         /// The other one.
         other: OtherKey,
     },
+    /// Replaces [`RegionState::indexed_paths`].
+    SetIndexedPaths {
+        /// The paths.
+        paths: BTreeMap<NamespaceId, String>,
+    },
 }
 
 /// The answer to a region command.
@@ -494,6 +502,7 @@ impl RegionState {
             RegionCommand::CloseSlots { number, slots } => self.close_slots(number, &slots),
             RegionCommand::GiveSlotsUp { number } => self.give_slots_up(number)?,
             RegionCommand::ChangeMintKeys { over, key, other } => self.change_mint_keys(&over, key, other),
+            RegionCommand::SetIndexedPaths { paths } => self.indexed_paths = paths,
         }
         Ok(RegionOutcome::Done)
     }

@@ -245,7 +245,7 @@ pub async fn run(args: SessionArgs) -> anyhow::Result<()> {
         Act::Revoke { user, except: _, wait, output } => {
             let body = RevokeUser { namespace: namespace.clone(), user, wait_ms: wait };
             let revoked = client.call(operations::revoke_user(&body)).await?;
-            let is_in_vain = revoked.destroyed == 0 && revoked.pending.is_empty();
+            let is_in_vain = revoked.destroyed == 0 && revoked.pending.is_empty() && revoked.indexing.is_empty();
             let doubt = if is_in_vain { knows_no_users(client, &namespace).await } else { None };
             output.print(&revoked, |revoked| doubt.unwrap_or_else(|| revocation(revoked)))
         }
@@ -306,7 +306,7 @@ async fn knows_no_users(client: &Client, namespace: &str) -> Option<String> {
         format!(
             "No session of this user was found, so none was deleted. Namespace {namespace} has sessions, but does not \
              know which users they belong to. For Redis clients:\n  sojourn namespace set {namespace} --fields json \
-             --user-path passport.user   # the path of the user id; applies from each session's next save\n"
+             --user-path passport.user   # the path of the user id\n"
         )
     })
 }
@@ -369,9 +369,16 @@ fn count_line(Counted { sessions, bytes }: Counted) -> String {
 }
 
 fn revocation(revoked: &RevokedUser) -> String {
-    let RevokedUser { revocation_epoch: _, destroyed, acknowledged, pending, bound_ms } = revoked;
+    let RevokedUser { revocation_epoch: _, destroyed, acknowledged, pending, bound_ms, indexing } = revoked;
     let sessions = counted(*destroyed, "session");
-    let ended = format!("Deleted {sessions}. The user is logged out in {}.\n", acknowledged.join(", "));
+    let mut ended = format!("Deleted {sessions}. The user is logged out in {}.\n", acknowledged.join(", "));
+    if !indexing.is_empty() {
+        ended += &format!(
+            "Warning: existing sessions are still being indexed by `user_path` in {}. Those saved before it was set \
+             stay valid until the indexing finds and deletes them.\n",
+            indexing.join(", ")
+        );
+    }
     if pending.is_empty() {
         return ended;
     }
@@ -466,6 +473,7 @@ mod tests {
     #[test]
     fn a_revocation_says_who_is_missing_and_for_how_long() {
         let everywhere = RevokedUser {
+            indexing: Vec::new(),
             revocation_epoch: 3,
             destroyed: 1,
             acknowledged: vec!["na".to_owned(), "eu".to_owned()],
@@ -473,6 +481,8 @@ mod tests {
             bound_ms: Some(0),
         };
         assert_eq!(revocation(&everywhere), "Deleted 1 session. The user is logged out in na, eu.\n");
+        let indexing = RevokedUser { indexing: vec!["eu".to_owned()], ..everywhere.clone() };
+        assert!(revocation(&indexing).contains("still being indexed by `user_path` in eu"));
         let bounded = RevokedUser { pending: vec!["apac".to_owned()], bound_ms: Some(20_000), ..everywhere };
         assert!(revocation(&bounded).ends_with(
             "Pending in apac (unreachable) until contact is restored. Until then, the sessions may still be served \

@@ -111,6 +111,7 @@ wire_enum!(Op {
     @12 70 => LogoutVersion,
     @12 71 => Note { token },
     @12 72 => Remember { outcome },
+    @13 90 => SetOwner { version, owner },
 });
 
 wire_struct!(PendingMove { home, epoch, version });

@@ -193,6 +193,8 @@ wire_struct!(RegionState {
     adopted,
     slot_moves,
     @6 users,
+    @13 indexed_paths,
+    // Has to stay last: `OtherKey::None` has no bytes.
     @7 other_key,
 });
 wire_struct!(SlotMoves { last, changes, wanted });
@@ -224,6 +226,7 @@ wire_enum!(RegionCommand {
     @6 20 => DropUser { name },
     @6 21 => AdoptUsers { version, users },
     @7 22 => ChangeMintKeys { over, key, other },
+    @13 90 => SetIndexedPaths { paths },
 });
 
 wire_enum!(RegionOutcome { 0 => Done, 1 => Node[node], 2 => Namespace[namespace], 3 => Refused[refusal], 4 => SlotMove[number] });

@@ -185,6 +185,8 @@ fn region_state_survives_and_cuts_are_noticed() {
     state.apply(RegionCommand::AdoptNamespaces { version: 9, namespaces: world.namespaces });
     holds(&state);
     holds(&RegionCommand::ForgetNamespace { id: NamespaceId(1) });
+    state.apply(RegionCommand::SetIndexedPaths { paths: [(NamespaceId(0), "user".to_owned())].into() });
+    holds(&state);
     let [signing, next] = [9, 8].map(|byte| MintKey::new([byte; 32]));
     for other in [OtherKey::Next(next.clone()), OtherKey::Before { key: next, until: 300 }] {
         let state = RegionState { other_key: other.clone(), ..state.clone() };

@@ -5,9 +5,12 @@ use crate::api::{
     Counted, Destroyed, Find, Found, List, Page, RevokeOthers, RevokeUser, RevokedUser, Session, SetTtl, Which,
 };
 use axum::{Extension, Json, http::StatusCode};
-use sojourn_cluster::api::{
-    Horizon,
-    revocations::{self, Revoked},
+use sojourn_cluster::{
+    api::{
+        Horizon,
+        revocations::{self, Revoked},
+    },
+    cleanup::user_index::indexing_regions,
 };
 use sojourn_consensus::trace;
 use sojourn_core::{
@@ -82,8 +85,9 @@ pub async fn revoke(node: Node, Body(body): Body<RevokeUser>) -> Answer<RevokedU
     let revoked = tokio::time::timeout(wait + REVOKE_TIMEOUT, revoking).await.map_err(late)??;
     let Revoked { epoch, destroyed, acknowledged, pending, bound_ms } = revoked;
     let names = |regions: Vec<RegionId>| regions.into_iter().map(|region| node.region_name(region)).collect();
+    let indexing = names(indexing_regions(&node.admin.host, &acknowledged, Some(namespace.id)).await);
     let (acknowledged, pending) = (names(acknowledged), names(pending));
-    Ok(Json(RevokedUser { revocation_epoch: epoch, destroyed, acknowledged, pending, bound_ms }))
+    Ok(Json(RevokedUser { revocation_epoch: epoch, destroyed, acknowledged, pending, bound_ms, indexing }))
 }
 
 /// Ends the sessions of a user except some: "log out my other devices", or an operator who keeps the customer on the phone

@@ -104,6 +104,9 @@ pub struct RevokedUser {
     pub pending: Vec<String>,
     /// After this time no region serves the sessions, reachable or not. Null if there is no such bound.
     pub bound_ms: Option<u64>,
+    /// Regions that are still indexing sessions saved before `user_path` was set. They delete the user's as they find them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub indexing: Vec<String>,
 }
 
 /// A new idle deadline.

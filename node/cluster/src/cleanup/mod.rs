@@ -6,3 +6,4 @@ pub(crate) mod expiry;
 pub(crate) mod log_space;
 pub(crate) mod residency;
 pub(crate) mod tombstones;
+pub mod user_index;

@@ -73,6 +73,7 @@ fn shows(state: &RegionState, command: &RegionCommand) -> bool {
             state.slot_moves.wanted.get(number).is_none_or(|wanted| wanted.given_up)
         }
         RegionCommand::ChangeMintKeys { over: _, key, other } => state.mint_key == *key && state.other_key == *other,
+        RegionCommand::SetIndexedPaths { paths } => state.indexed_paths == *paths,
     }
 }
 

@@ -3,7 +3,7 @@
 use super::{RegionNode, server::RemoteServer};
 use crate::{
     admin::restore,
-    cleanup::{residency::ResidencyEnforcement, tombstones::TombstoneCollector},
+    cleanup::{residency::ResidencyEnforcement, tombstones::TombstoneCollector, user_index},
     control::{Control, ControlOptions, namespaces::NamespaceSync},
     failover::{self, driver::Driver},
     geo::home_choice::Region,
@@ -184,6 +184,7 @@ impl WorldConnector {
         node.mint_keys.serve_remote(&mut handlers);
         node.operator.serve_remote(&mut handlers);
         restore::serve_remote(&node.codec, &mut handlers);
+        user_index::serve_remote(&node.host, &mut handlers);
         revocations::serve_remote(&node.store, &mut handlers);
         Arc::new(RemoteRequests { store: node.store.clone() }).serve_remote(&mut handlers);
         let sender = StreamSender::new(node.host.clone(), node.store.route.clone(), self.peers(node), self.bounds);

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     admin::Operator,
-    cleanup::{expiry::Expiry, log_space::LogSpace},
+    cleanup::{expiry::Expiry, log_space::LogSpace, user_index::UserIndex},
     controller::Supervisor,
     failover::unsettled_pages,
     host::{
@@ -182,11 +182,12 @@ impl RegionNode {
         until_handover.spawn(LeaderRefresh { route: store.route.clone() });
     }
 
-    /// Starts key rotation and re-encryption. Called once, after the key ring is loaded.
+    /// Starts the controllers that need encryption keys. Called once, after the key ring is loaded.
     pub fn start_codec_tasks(&self) {
         let controllers = self.controllers.group();
         controllers.spawn(KeyRotation { codec: self.codec.clone() });
         controllers.spawn(Reencryption::new(self.codec.clone()));
+        controllers.spawn(UserIndex { codec: self.codec.clone(), metadata: self.metadata.clone() });
     }
 
     /// Connects this node to the other regions, and to the control group's state, which says which region acts for

@@ -18,10 +18,11 @@ use super::{
 };
 use crate::backend::bulk::{BulkOperation, BulkOutcome};
 use sojourn_core::{
-    Answer, Command, Key, Outcome, Projection, RegionId, Stamp,
+    Answer, Command, Key, NamespaceId, Outcome, Projection, RegionId, Stamp,
     key_leases::Intent,
     query::{RevocationPage, RevocationsOf},
 };
+use std::collections::BTreeMap;
 
 /// Opens the replication stream of a shard.
 pub const FOLLOW: Call<Versioned<Follow>, Plain<FollowReply>> = Call::new(30).bulk();
@@ -110,3 +111,6 @@ pub const MIGRATING_WRITE: Call<Versioned<Vec<Command>>, Versioned<Vec<WireResul
 
 /// Sessions from a backup, for the region that was their home to create.
 pub const RESTORE: Call<Versioned<Vec<Command>>, Versioned<Vec<WireResult<Outcome>>>> = Call::new(90).since(13);
+
+/// The `user_path` by which a region has indexed each namespace.
+pub const INDEXED_PATHS: Call<Empty, Versioned<BTreeMap<NamespaceId, String>>> = Call::new(91).since(13);

@@ -21,6 +21,7 @@ mod rebuilds;
 pub(crate) mod revocations;
 pub(crate) mod slots;
 pub(crate) mod turns;
+mod user_index;
 
 use crate::{
     admin::AdminError,

@@ -63,6 +63,7 @@ impl ApplyContext<'_> {
             Op::Prepared { seen, steps } => self.prepared(&seen, steps),
             Op::Edit { kind, set, remove } => self.edit_fields(key, kind, &set, &remove),
             Op::Recast { fields } => self.recast(key, &fields),
+            Op::SetOwner { version, owner } => self.set_owner(key, version, owner),
             Op::Revoke { user, epoch, count_max } => Ok(self.revoke(key.namespace(), &user, epoch, count_max)),
             Op::Move { step } => self.move_op(key, step),
             Op::LearnRevocations { known, count_max } => self.learn_revocations(&known, count_max),

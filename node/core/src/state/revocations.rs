@@ -18,6 +18,7 @@ use super::{
     Edition, State,
     apply_context::ApplyContext,
     bulk::{bounded, count},
+    streams::told_as,
 };
 use crate::{
     Bug,
@@ -27,7 +28,7 @@ use crate::{
     ids::{Key, NEVER, NamespaceId, RegionId, Stamp},
     query::{RevocationPage, RevocationsOf},
     residency::is_pseudonym,
-    session::{Life, Owner, Record},
+    session::{Life, Owner, Record, Version},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -478,6 +479,20 @@ impl ApplyContext<'_> {
             self.state.revocations.put(*namespace, user, kept);
         }
         count(due.len())
+    }
+
+    pub(super) fn set_owner(&mut self, key: &Key, seen: Version, owner: Box<Owner>) -> Result<Outcome, Refusal> {
+        let Some(record) = self.live(key).filter(|record| record.version == seen) else { return Ok(count(0)) };
+        // Other regions are sent the whole record.
+        Self::fields(&record)?;
+        let version = self.next_version(key, record.home, record.version);
+        let owned = Record { version, written: self.stamp, owner: Some(owner), ..Record::clone(&record) };
+        if self.state.is_revoked(key, &owned) {
+            self.end(key, false);
+        } else {
+            self.place(key, owned, told_as(&record));
+        }
+        Ok(count(1))
     }
 
     /// Refuses a session whose owner was revoked since the login began.

@@ -1,0 +1,166 @@
+//! Finds the users of sessions that were saved before their namespace got its present `user_path`, so that revocations cover them.
+//!
+//! Each region's coordinator reads the sessions that the region is primary for, and then records the path in the region's metadata.
+
+use crate::{
+    backend::{Backend, Read, Unavailable, asking, bulk::revocation_of, json, only, pages::Pages},
+    controller::{Controller, Next, Schedule, StepError, StepResult},
+    host::Host,
+    metadata::Metadata,
+    pipeline::{Pipeline, encode::Codec},
+    routing::ForwardScope,
+    rpc::{Handlers, remote},
+};
+use futures::future::{join_all, try_join_all};
+use sojourn_core::{
+    Command, Fields, Key, Kind, NamespaceId, Op, Owner, Projection, Query, RegionId, Slot,
+    minted_ids::Provenance,
+    policy::{FieldsFormat, Policy},
+    query::{Filter, Line},
+    region::{RegionCommand, RegionState},
+};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tokio::time::sleep;
+
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// How long all nodes get to learn of a new path. Until then, they save sessions by the old one.
+const SPREAD_TIME: Duration = Duration::from_secs(1);
+
+/// How many sessions are read at a time, and the pause after that.
+const PAGE: u64 = 128;
+const PAGE_PAUSE: Duration = Duration::from_millis(10);
+
+/// A session that is renamed or rewritten during a pass can escape it, so passes are repeated until one finds nothing. They are
+/// bounded, because gRPC clients can keep creating sessions without a user.
+const PASSES_MAX: usize = 3;
+
+/// The path of each namespace that reads users from values.
+fn wanted_paths(region: &RegionState) -> BTreeMap<NamespaceId, String> {
+    let all = region.namespaces.values();
+    let with_path = all.filter(|it| it.policy.fields == FieldsFormat::Json && !it.policy.user_path.is_empty());
+    with_path.map(|namespace| (namespace.id, namespace.policy.user_path.clone())).collect()
+}
+
+pub(crate) fn serve_remote(host: &Arc<Host>, handlers: &mut Handlers) {
+    handlers.on(remote::INDEXED_PATHS, host, |host, (), reply| reply.send(&host.region().indexed_paths));
+}
+
+/// Those of `regions` that say that they are still indexing a namespace, or any one.
+pub async fn indexing_regions(host: &Host, regions: &[RegionId], namespace: Option<NamespaceId>) -> Vec<RegionId> {
+    let mut wanted = wanted_paths(&host.region());
+    wanted.retain(|id, _| namespace.is_none_or(|only| only == *id));
+    if wanted.is_empty() || !host.peers.supports(remote::INDEXED_PATHS) {
+        return Vec::new();
+    }
+    let wanted = &wanted;
+    let answers = regions.iter().map(|&region| async move {
+        let indexed = if region == host.here() {
+            host.region().indexed_paths.clone()
+        } else {
+            host.region_client().ok()?.call_guarded(remote::INDEXED_PATHS, (region, Slot::default()), ()).await.ok()?
+        };
+        wanted.iter().any(|(id, path)| indexed.get(id) != Some(path)).then_some(region)
+    });
+    join_all(answers).await.into_iter().flatten().collect()
+}
+
+/// The user that a stored string names.
+pub(super) fn user_in(
+    codec: &Arc<Codec>,
+    policy: &Policy,
+    key: &Key,
+    fields: Fields,
+) -> Result<Option<Box<[u8]>>, Unavailable> {
+    let document = Pipeline::new(codec.clone()).opened(key, Kind::String, fields)?.get(b"").and_then(json::read);
+    Ok(document.map(|document| json::owner(policy, &document).user).filter(|user| !user.is_empty()))
+}
+
+/// Indexes one namespace after the other.
+pub(crate) struct UserIndex {
+    pub codec: Arc<Codec>,
+    pub metadata: Arc<Metadata>,
+}
+
+impl Controller for UserIndex {
+    const NAME: &'static str = "user_index";
+
+    fn schedule(&self) -> Schedule {
+        Schedule::every(LOOK_EVERY).on_coordinator().long_running()
+    }
+
+    async fn step(&mut self) -> StepResult {
+        let host = &self.codec.store.host;
+        let region = host.region();
+        let (wanted, mut paths) = (wanted_paths(&region), region.indexed_paths.clone());
+        if wanted == paths || !host.peers.supports(remote::INDEXED_PATHS) {
+            return Ok(Next::Scheduled);
+        }
+        paths.retain(|id, path| wanted.get(id) == Some(path));
+        // An outdated path is removed in a step of its own: the setting may change back after half a pass.
+        if paths == region.indexed_paths
+            && let Some((id, path)) = wanted.into_iter().find(|(id, _)| !paths.contains_key(id))
+        {
+            sleep(SPREAD_TIME).await;
+            for _ in 0..PASSES_MAX {
+                if !self.pass(id, &region.namespaces[&id].policy).await? {
+                    break;
+                }
+            }
+            paths.insert(id, path);
+        }
+        self.metadata.change(RegionCommand::SetIndexedPaths { paths }).await?;
+        Ok(Next::Now)
+    }
+}
+
+impl UserIndex {
+    /// Returns whether any session had the wrong user.
+    async fn pass(&self, namespace: NamespaceId, policy: &Policy) -> Result<bool, StepError> {
+        let (store, filter) = (&self.codec.store, Filter { kind: Some(Kind::String), ..Filter::default() });
+        let (mut pages, mut has_found) = (Pages::of(Arc::new(store.clone()), (namespace, filter), PAGE, &[])?, false);
+        while let Some(page) = pages.next().await {
+            if !store.host.is_coordinator() || wanted_paths(&store.region()).get(&namespace) != Some(&policy.user_path)
+            {
+                return Err("`user_path` or the region's coordinator changed during indexing".into());
+            }
+            let keys = Vec::from_iter(page?.lines.iter().filter_map(|line| self.candidate(namespace, line)));
+            has_found |= try_join_all(keys.into_iter().map(|key| self.index(policy, key))).await?.contains(&true);
+            sleep(PAGE_PAUSE).await;
+        }
+        Ok(has_found)
+    }
+
+    /// The session's key, if this region has to read it.
+    fn candidate(&self, namespace: NamespaceId, Line { id, view }: &Line) -> Option<Key> {
+        let (host, key) = (&self.codec.store.host, Key::new(namespace, id).ok()?);
+        let is_primary =
+            view.home == host.here() || host.primary_region(view.home, &key).is_none_or(|it| it == host.here());
+        // It may have left before one region's pass, and arrived after the other's.
+        let has_moved = view.version.home_epoch > 0;
+        // Whoever mints ids states the user explicitly.
+        let is_stated = view.owner.as_ref().is_some_and(|owner| !owner.user.is_empty())
+            && matches!(host.region().provenance(namespace, id), Provenance::Minted(_));
+        ((is_primary || has_moved) && !is_stated).then_some(key)
+    }
+
+    /// Returns whether the session had the wrong user.
+    async fn index(&self, policy: &Policy, key: Key) -> Result<bool, Unavailable> {
+        let (store, query) = (&self.codec.store, Query::Get { key: key.clone(), projection: Projection::Whole });
+        let Some(view) = asking::as_session(only(store.read_directly(vec![Read { shard: None, query }]).await))? else {
+            return Ok(false);
+        };
+        let owner = view.owner.unwrap_or_default();
+        let Some(user) = user_in(&self.codec, policy, &key, view.fields)?.filter(|user| *user != owner.user) else {
+            return Ok(false);
+        };
+        // Its login read no epoch, so only clocks can tell whether it came after the user's last revocation.
+        let (revocation, now) = (revocation_of(store, key.namespace(), &user).await?, store.now_ms());
+        let is_later =
+            revocation.age_ms(&policy.rules(true), now).is_some_and(|age| now - age < view.incarnation.stamp);
+        let revocation_epoch = if is_later || revocation.counts.is_empty() { revocation.epoch() } else { 0 };
+        let op = Op::SetOwner { version: view.version, owner: Box::new(Owner { user, revocation_epoch, ..*owner }) };
+        only(store.write_within(ForwardScope::World, vec![Command::new(key, policy.rules(false), op)]).await)?;
+        Ok(true)
+    }
+}
