@@ -4,7 +4,7 @@ use crate::{
     ids::{Key, NamespaceId, RegionId, ShardId, Slot, Stamp},
     key_leases::Intent,
     session::{Fields, Incarnation, Kind, Owner, Version},
-    state::{Ranks, SlotPage, UserRevocation},
+    state::{Ranks, ShardErasures, SlotPage, UserRevocation},
     version_token::Token,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -236,6 +236,11 @@ pub enum RevocationsOf {
     Digests,
     /// Those of these parts.
     Parts(Vec<u8>),
+    /// None: only [`RevocationPage::erasures`].
+    Erasures {
+        /// Whether to search for what is left of the erased users.
+        with_remains: bool,
+    },
     /// That of one user, with the epoch that a login has to have now. The next revocation is added to it.
     User {
         /// The user's namespace.
@@ -252,6 +257,8 @@ pub struct RevocationPage {
     pub digest: u64,
     /// The digest of each part that has revocations.
     pub digests: BTreeMap<u8, u64>,
+    /// The answer to [`RevocationsOf::Erasures`].
+    pub erasures: ShardErasures,
     /// Whether some need not be remembered any longer.
     pub is_due: bool,
     /// The revocations that were asked for.

@@ -14,7 +14,7 @@ pub use slots::{SLOT_MOVES_MAX, SlotMoves, WantedMove};
 use crate::{
     access::{self, User, UserRefusal, Users},
     control::WorldNamespace,
-    ids::{NamespaceId, NodeId, RegionId, ShardId, Slot, SlotTable},
+    ids::{NamespaceId, NodeId, RegionId, ShardId, Slot, SlotTable, Stamp},
     minted_ids::MintKey,
     placement::{self, GroupName},
     policy::{Namespace, Policy, default_namespace},
@@ -92,6 +92,8 @@ pub struct RegionState {
     pub other_key: OtherKey,
     /// The `user_path` by which all of this region's sessions in a namespace are indexed.
     pub indexed_paths: BTreeMap<NamespaceId, String>,
+    /// The last completed pass of each stage of erasing users.
+    pub erasure_passes: BTreeMap<ErasureStage, ErasurePass>,
 }
 
 /// The node that votes for its region in the world's control group.
@@ -102,6 +104,24 @@ pub struct Delegate {
     /// A random number drawn when the first delegate was named, and kept since. It distinguishes the region from
     /// another one that is founded under its name.
     pub mark: u128,
+}
+
+/// What a region removes of erased users, in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ErasureStage {
+    /// Sessions and conflict log entries.
+    Records,
+    /// What is left of them in logs, snapshots and engine files.
+    Files,
+}
+
+/// One pass of an [`ErasureStage`], which covers all erasures that were known when it began.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ErasurePass {
+    /// See [`crate::State::erasure_digest`].
+    pub digest: u64,
+    /// When it began.
+    pub began_at: Stamp,
 }
 
 impl Default for RegionState {
@@ -127,6 +147,7 @@ impl Default for RegionState {
             users: Users::new(),
             other_key: OtherKey::None,
             indexed_paths: BTreeMap::new(),
+            erasure_passes: BTreeMap::new(),
         }
     }
 }
@@ -312,6 +333,13 @@ pub enum RegionCommand {
         key: MintKey,
         /// The other one.
         other: OtherKey,
+    },
+    /// Records a completed pass of erasing users.
+    RecordErasure {
+        /// What was removed.
+        stage: ErasureStage,
+        /// For which erasures.
+        pass: ErasurePass,
     },
     /// Replaces [`RegionState::indexed_paths`].
     SetIndexedPaths {
@@ -503,6 +531,7 @@ impl RegionState {
             RegionCommand::GiveSlotsUp { number } => self.give_slots_up(number)?,
             RegionCommand::ChangeMintKeys { over, key, other } => self.change_mint_keys(&over, key, other),
             RegionCommand::SetIndexedPaths { paths } => self.indexed_paths = paths,
+            RegionCommand::RecordErasure { stage, pass } => self.erasure_passes.extend([(stage, pass)]),
         }
         Ok(RegionOutcome::Done)
     }

@@ -1,5 +1,6 @@
 //! `sojourn session`: shows and ends sessions.
 
+mod erase;
 mod prune;
 mod trace;
 
@@ -122,6 +123,10 @@ enum Act {
         #[arg(short, long, value_enum, default_value_t)]
         output: Format,
     },
+    /// Erase a user's session contents in all regions, as for a data-protection request
+    ///
+    /// This revokes the user and deletes their conflict log entries. Nodes then rewrite their files in the background.
+    Erase(erase::EraseArgs),
     /// Move a session to another home region, which then orders its writes
     ///
     /// All regions can read and write the session during the move. The command returns when the new home region has
@@ -159,7 +164,7 @@ impl Act {
             | Self::Move { id, .. }
             | Self::Ttl { id, .. } => std::slice::from_mut(id),
             Self::Revoke { except, .. } => except,
-            Self::List { .. } | Self::Count { .. } | Self::Stats(_) | Self::Prune(_) => &mut [],
+            Self::List { .. } | Self::Count { .. } | Self::Stats(_) | Self::Prune(_) | Self::Erase(_) => &mut [],
         }
     }
 }
@@ -229,6 +234,7 @@ pub async fn run(args: SessionArgs) -> anyhow::Result<()> {
             watch.run(answer).await
         }
         Act::Stats(shown) => stats::run(client, shown).await,
+        Act::Erase(args) => erase::run(client, namespace, args).await,
         Act::Prune(args) => prune::run(client, namespace, args).await,
         Act::Destroy { id } => {
             let body = Find { namespace: namespace.clone(), id, values: false };

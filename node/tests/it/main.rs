@@ -15,6 +15,7 @@ mod control;
 mod dashboard;
 mod dev;
 mod doctor;
+mod erasure;
 mod faults;
 mod geo;
 mod handover;

@@ -5,7 +5,7 @@ use sojourn_core::{
     Answer, Projection, Query, Token, View,
     key_leases::Intent,
     query::{Cursor, Expiring, Filter, Line, RevocationPage, RevocationsOf},
-    state::Ranks,
+    state::{Ranks, ShardErasures},
 };
 
 wire_enum!(Projection {
@@ -37,8 +37,9 @@ wire_struct!(Line { id, view });
 wire_struct!(Expiring { sessions, mean_deadline });
 wire_struct!(Token { incarnation, version, ended });
 
-wire_enum!(RevocationsOf { 0 => Digests, 1 => Parts[parts], 2 => User { namespace, user } });
-wire_struct!(RevocationPage { digest, digests, is_due, known });
+wire_enum!(RevocationsOf { 0 => Digests, 1 => Parts[parts], 2 => User { namespace, user }, @13 90 => Erasures { with_remains } });
+wire_struct!(RevocationPage { digest, digests, is_due, known, @13 erasures });
+wire_struct!(ShardErasures { digest, has_sessions, results_clock_ms, oldest_result_ms });
 
 wire_enum!(Intent { 0 => Read, 1 => Create });
 

@@ -14,8 +14,8 @@ use sojourn_core::{
     },
     rebalancing::Rebalancing,
     region::{
-        Addresses, Adopted, Delegate, Member, OtherKey, RegionCommand, RegionOutcome, RegionRefusal, RegionState,
-        SlotMoves, WantedMove,
+        Addresses, Adopted, Delegate, ErasurePass, ErasureStage, Member, OtherKey, RegionCommand, RegionOutcome,
+        RegionRefusal, RegionState, SlotMoves, WantedMove,
     },
 };
 
@@ -194,9 +194,12 @@ wire_struct!(RegionState {
     slot_moves,
     @6 users,
     @13 indexed_paths,
+    @13 erasure_passes,
     // Has to stay last: `OtherKey::None` has no bytes.
     @7 other_key,
 });
+wire_enum!(ErasureStage { 0 => Records, 1 => Files });
+wire_struct!(ErasurePass { digest, began_at });
 wire_struct!(SlotMoves { last, changes, wanted });
 wire_struct!(WantedMove { from, to, slots, left, given_up });
 wire_struct!(Adopted { version, versions, dropped, @6 users });
@@ -227,6 +230,7 @@ wire_enum!(RegionCommand {
     @6 21 => AdoptUsers { version, users },
     @7 22 => ChangeMintKeys { over, key, other },
     @13 90 => SetIndexedPaths { paths },
+    @13 91 => RecordErasure { stage, pass },
 });
 
 wire_enum!(RegionOutcome { 0 => Done, 1 => Node[node], 2 => Namespace[namespace], 3 => Refused[refusal], 4 => SlotMove[number] });

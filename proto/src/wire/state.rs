@@ -48,7 +48,7 @@ wire_struct!(ShardReport {
 impl Wire for Revocation {
     /// The first release had only a number for each user: the epoch.
     fn put(&self, out: &mut Writer) {
-        let Self { base, counts, until, is_settled } = self;
+        let Self { base, counts, until, is_settled, erased_at } = self;
         if !out.has(4) {
             return self.epoch().put(out);
         }
@@ -56,13 +56,21 @@ impl Wire for Revocation {
         counts.put(out);
         until.put(out);
         is_settled.put(out);
+        // A region that still writes format 12 applies the revocation, and learns of the erasure after its upgrade.
+        crate::put_field!(out, erased_at, 13);
     }
     fn take(input: &mut Reader<'_>) -> Result<Self, WireError> {
         let base = u64::take(input)?;
         if !input.has(4) {
             return Ok(Self { base, ..Self::default() });
         }
-        Ok(Self { base, counts: Wire::take(input)?, until: Wire::take(input)?, is_settled: Wire::take(input)? })
+        Ok(Self {
+            base,
+            counts: Wire::take(input)?,
+            until: Wire::take(input)?,
+            is_settled: Wire::take(input)?,
+            erased_at: crate::take_field!(input, 13),
+        })
     }
 }
 

@@ -6,6 +6,7 @@ mod audit;
 mod cluster;
 mod conflicts;
 pub(super) mod control;
+mod erasure;
 mod error;
 mod guard;
 mod keys;

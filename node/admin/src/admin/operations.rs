@@ -186,6 +186,12 @@ declare! {
         /// Delete a user's sessions except the given ones. Unlike a revocation, this does not stop logins in progress.
         revoke_other_sessions(body: RevokeOthers) -> Destroyed | 404 | 409
             = POST "/v1/sessions/revoke-others", OPERATOR, writes("session.revoke-others"), sessions::revoke_others;
+        /// Erase a user's session contents in all regions. It goes on in the background: check `complete`.
+        erase_user(body: EraseUser) -> Erasure | 404 | 409
+            = POST "/v1/sessions/erase", ADMIN, writes("session.erase"), erasure::erase;
+        /// Get the progress of a user's erasure.
+        get_erasure(body: EraseUser) -> Erasure | 404 | 409
+            = POST "/v1/sessions/erasure", OPERATOR, UNAUDITED, erasure::show;
         /// Delete unused anonymous sessions. Deletes strings and hashes with an idle timeout whose home is this region, that have no user,
         /// and that were saved once and never used again.
         prune_sessions(body: Prune) -> Pruned | 404

@@ -8,6 +8,7 @@ pub mod audit;
 mod cluster;
 mod conflict;
 mod control;
+mod erasure;
 mod failover;
 mod home_choice;
 mod identity;
@@ -34,6 +35,7 @@ pub use cluster::{
 };
 pub use conflict::{Conflict, Conflicts, ListConflicts, Side};
 pub use control::{ControlGroup, Regions, Voter};
+pub use erasure::{EraseUser, Erasure, ErasureState};
 pub use failover::{FailBack, FailBackCondition, FailOver, FailOverPlan, HandedOver, LossPolicy, RegionName};
 pub use home_choice::{Candidate, Degrees, GeoDatabase, Route, RouteOf};
 pub(crate) use identity::fingerprints;

@@ -8,7 +8,7 @@ macro_rules! pages {
 }
 
 /// The URL path and the text of each page.
-pub const PAGES: [(&str, &str); 33] = pages![
+pub const PAGES: [(&str, &str); 34] = pages![
     "runbooks/README.md",
     "runbooks/areas.md",
     "runbooks/certificates.md",
@@ -34,6 +34,7 @@ pub const PAGES: [(&str, &str); 33] = pages![
     "backup.md",
     "configuration.md",
     "deploy.md",
+    "erasure.md",
     "guarantees.md",
     "migration.md",
     "namespaces.md",

@@ -48,9 +48,20 @@ pub struct Revoked {
 /// the revocation in time, or has no disk space; then the user's sessions in the other shards may have ended.
 pub async fn revoke(
     backend: &dyn Backend,
+    namespace: (NamespaceId, Rules),
+    user: &[u8],
+    wait: Duration,
+) -> Result<Revoked, Unavailable> {
+    revoke_and_mark(backend, namespace, user, wait, false).await
+}
+
+/// The same, and marks the user as erased if `is_erasure`.
+pub(crate) async fn revoke_and_mark(
+    backend: &dyn Backend,
     (namespace, rules): (NamespaceId, Rules),
     user: &[u8],
     wait: Duration,
+    is_erasure: bool,
 ) -> Result<Revoked, Unavailable> {
     let (here, deadline) = (backend.region().region, Instant::now() + wait);
     let until = backend.now_ms().saturating_add(Revocation::remembered_ms(&rules));
@@ -60,6 +71,10 @@ pub async fn revoke(
     let is_released = backend.written_format() < COUNTS_SINCE;
     let mut revocation =
         if is_released { Revocation::default() } else { revocation_of(backend, namespace, user).await? };
+    if is_erasure {
+        // A repeated erasure has to differ from the last one, whatever the clocks say.
+        revocation.erased_at = backend.now_ms().max(revocation.erased_at + 1);
+    }
     loop {
         revocation = revocation.revoked_by(here, until);
         let known = vec![UserRevocation { namespace, user: user.into(), revocation: revocation.clone() }];

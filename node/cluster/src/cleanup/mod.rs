@@ -6,4 +6,5 @@ pub(crate) mod expiry;
 pub(crate) mod log_space;
 pub(crate) mod residency;
 pub(crate) mod tombstones;
+pub mod user_erasure;
 pub mod user_index;

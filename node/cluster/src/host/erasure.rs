@@ -60,7 +60,7 @@ impl LocalStorage {
         if self.host.is_stopping() {
             return Err(io::Error::other("the node is shutting down"));
         }
-        tracing::info!("erased the sessions pinned to other areas from this node's files");
+        tracing::info!("erased deleted and evicted sessions from this node's files");
         *erased = Some((*version, placed));
         Ok(())
     }

@@ -74,6 +74,7 @@ fn shows(state: &RegionState, command: &RegionCommand) -> bool {
         }
         RegionCommand::ChangeMintKeys { over: _, key, other } => state.mint_key == *key && state.other_key == *other,
         RegionCommand::SetIndexedPaths { paths } => state.indexed_paths == *paths,
+        RegionCommand::RecordErasure { stage, pass } => state.erasure_passes.get(stage) == Some(pass),
     }
 }
 

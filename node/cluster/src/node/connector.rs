@@ -3,7 +3,7 @@
 use super::{RegionNode, server::RemoteServer};
 use crate::{
     admin::restore,
-    cleanup::{residency::ResidencyEnforcement, tombstones::TombstoneCollector, user_index},
+    cleanup::{residency::ResidencyEnforcement, tombstones::TombstoneCollector, user_erasure, user_index},
     control::{Control, ControlOptions, namespaces::NamespaceSync},
     failover::{self, driver::Driver},
     geo::home_choice::Region,
@@ -159,6 +159,7 @@ impl WorldConnector {
                 control.clone(),
                 collector.clone(),
             ));
+            node.eraser().start(&controllers, Some(collector.clone()));
             controllers.spawn(collector);
             controllers.spawn(RevocationSync(store.clone()));
             controllers.spawn(NamespaceSync::new(store.clone(), control));
@@ -184,6 +185,7 @@ impl WorldConnector {
         node.mint_keys.serve_remote(&mut handlers);
         node.operator.serve_remote(&mut handlers);
         restore::serve_remote(&node.codec, &mut handlers);
+        user_erasure::serve_remote(&node.store, &mut handlers);
         user_index::serve_remote(&node.host, &mut handlers);
         revocations::serve_remote(&node.store, &mut handlers);
         Arc::new(RemoteRequests { store: node.store.clone() }).serve_remote(&mut handlers);

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     admin::Operator,
-    cleanup::{expiry::Expiry, log_space::LogSpace, user_index::UserIndex},
+    cleanup::{expiry::Expiry, log_space::LogSpace, user_erasure::Eraser, user_index::UserIndex},
     controller::Supervisor,
     failover::unsettled_pages,
     host::{
@@ -188,6 +188,13 @@ impl RegionNode {
         controllers.spawn(KeyRotation { codec: self.codec.clone() });
         controllers.spawn(Reencryption::new(self.codec.clone()));
         controllers.spawn(UserIndex { codec: self.codec.clone(), metadata: self.metadata.clone() });
+        if !self.host.options.has_neighbours {
+            self.eraser().start(&controllers, None);
+        }
+    }
+
+    pub(super) fn eraser(&self) -> Eraser {
+        Eraser { codec: self.codec.clone(), metadata: self.metadata.clone(), storage: self.storage.clone() }
     }
 
     /// Connects this node to the other regions, and to the control group's state, which says which region acts for

@@ -175,6 +175,17 @@ fn differing(one: &RevocationPage, other: &RevocationPage) -> Vec<u8> {
     parts.filter(|part| one.digests.get(part) != other.digests.get(part)).copied().collect()
 }
 
+/// Has the shards log the revocations of erased users again. A revocation deletes only the sessions that a shard is primary for at
+/// that moment. Those that it takes over later are merely hidden, and would keep their contents until they expire.
+pub(crate) async fn repeat_erasures(store: &Store) -> Result<(), Unavailable> {
+    for parts in Vec::from_iter(0..=u8::MAX).chunks(PARTS_AT_ONCE) {
+        let mut known = revocations(store, RevocationsOf::Parts(parts.to_vec())).await?.pop().unwrap_or_default().known;
+        known.retain(|one| one.revocation.erased_at > 0);
+        learn(store, known).await?;
+    }
+    Ok(())
+}
+
 /// Makes all shards of this region log these revocations.
 async fn learn(store: &Store, news: Vec<UserRevocation>) -> Result<(), Unavailable> {
     for known in news.chunks(LEARNED_AT_ONCE) {
@@ -192,12 +203,12 @@ async fn learn(store: &Store, news: Vec<UserRevocation>) -> Result<(), Unavailab
 /// A shard does not answer.
 async fn revocations(store: &Store, of: RevocationsOf) -> Result<Vec<RevocationPage>, Unavailable> {
     let mut shards: Vec<ShardId> = store.shard_keys(NamespaceId(0)).into_keys().collect();
-    if of != RevocationsOf::Digests {
+    if !matches!(of, RevocationsOf::Digests | RevocationsOf::Erasures { .. }) {
         shards.truncate(1);
     }
     let mut told: Vec<RevocationPage> = Vec::new();
     for page in asking::revocations(store, &shards, &of).await? {
-        if told.iter().all(|other| other.digest != page.digest) {
+        if told.iter().all(|other| (other.digest, other.erasures.digest) != (page.digest, page.erasures.digest)) {
             told.push(page);
         }
     }

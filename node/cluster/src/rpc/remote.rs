@@ -12,7 +12,7 @@ use super::{
             CatchUpReply, CatchUpRequest, CopyReply, CopyRequest, DigestRequest, Digests, Follow, FollowReply, Survey,
             Tick,
         },
-        reports::{RegionFormats, RegionTrace},
+        reports::{ErasureProgress, RegionFormats, RegionTrace},
         status::KeyMark,
     },
 };
@@ -114,3 +114,7 @@ pub const RESTORE: Call<Versioned<Vec<Command>>, Versioned<Vec<WireResult<Outcom
 
 /// The `user_path` by which a region has indexed each namespace.
 pub const INDEXED_PATHS: Call<Empty, Versioned<BTreeMap<NamespaceId, String>>> = Call::new(91).since(13);
+
+/// How far a region is with erasing a user, who is named as in revocations.
+pub const ERASURE_PROGRESS: Call<Versioned<(NamespaceId, Box<[u8]>)>, Fallible<ErasureProgress>> =
+    Call::new(92).since(13);

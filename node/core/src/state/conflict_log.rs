@@ -264,6 +264,10 @@ impl ApplyContext<'_> {
     /// Records a conflict in the journal, with `home` as the entry's home region, unless it is recorded already.
     pub(super) fn journal(&mut self, home: RegionId, conflict: &Conflict) {
         let Some(key) = conflict.entry().filter(|key| !self.state.records.contains_key(key)) else { return };
+        let is_erased = |side: &Side| self.state.is_erased(conflict.key.namespace(), side.owner.as_deref());
+        if is_erased(&conflict.mine) || conflict.theirs.iter().any(is_erased) {
+            return;
+        }
         // It may have a value that was written in this area, so it stays here.
         let here = self.state.region;
         let home = if self.state.residency.allows(here, conflict.key.namespace(), home) { home } else { here };

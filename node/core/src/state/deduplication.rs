@@ -119,6 +119,12 @@ impl AnswerStore {
         self.known.origins.iter().filter(move |(_, origin)| has(origin)).map(|(number, _)| *number)
     }
 
+    /// When the oldest answer was given that may have contents of a session.
+    pub(super) fn oldest_with_contents(&self) -> Option<u64> {
+        let answers = self.known.origins.values().flat_map(|origin| origin.answers.values());
+        answers.filter(|answer| weight(&answer.outcome) > 0).map(|answer| answer.given_ms).min()
+    }
+
     pub(super) fn known(&self) -> &Answers {
         &self.known
     }

@@ -49,6 +49,7 @@ mod tombstone_collection;
 mod tombstone_move;
 mod transaction;
 mod transient;
+mod user_erasure;
 mod write_rights;
 
 pub use bulk::{Cleared, Clears, ENDED_PER_APPLY_MAX};
@@ -72,6 +73,7 @@ pub use snapshot_meta::Meta;
 pub use sorted::{Ranks, decode_score, encode_score, ordered, rank_range};
 pub use stream_progress::Lacking;
 pub use tombstone_collection::{COLLECTED_PER_APPLY_MAX, DUE_COUNTED_MAX, Tombs};
+pub use user_erasure::ShardErasures;
 pub use write_rights::{HomeEpochs, Right};
 
 use crate::{

@@ -78,7 +78,8 @@ impl ApplyContext<'_> {
     pub(super) fn keep_unreconciled(&mut self, key: &Key, next: &Record, unreconciled: &BTreeMap<RegionId, Stamp>) {
         let identity = |record: &Record| (record.incarnation, record.version, record.life.get());
         let Some((home, known)) = self.state.unreconciled_write(key, unreconciled) else { return };
-        if identity(known) != identity(next) && !self.state.plants.has(Bug::NoOutbox) {
+        let is_erased = self.state.is_erased(key.namespace(), known.owner.as_deref());
+        if identity(known) != identity(next) && !is_erased && !self.state.plants.has(Bug::NoOutbox) {
             let known = Record::clone(known);
             // If there is an item already, it has been replaced before, by a record of another region.
             self.state.outbox.entry(home).or_default().entry(key.clone()).or_insert(known);

@@ -19,6 +19,7 @@ use super::{
     apply_context::ApplyContext,
     bulk::{bounded, count},
     streams::told_as,
+    user_erasure::ERASURE_MS,
 };
 use crate::{
     Bug,
@@ -55,6 +56,8 @@ pub struct Revocation {
     pub until: Stamp,
     /// Whether all shards of all regions have known these counts.
     pub is_settled: bool,
+    /// When the user was last erased; 0 if never. No contents of their revoked sessions may be kept then.
+    pub erased_at: Stamp,
 }
 
 /// The revocation of one user.
@@ -129,20 +132,30 @@ impl Revocation {
             *own = (*own).max(*count);
         }
         self.until = self.until.max(other.until);
+        self.erased_at = self.erased_at.max(other.erased_at);
         self
     }
 
     /// Whether `other` says something that is not known here. How long it is remembered is no news.
     fn lacks(&self, other: &Self) -> bool {
         let joined = self.clone().joined(other);
-        (joined.base, joined.is_settled) != (self.base, self.is_settled) || joined.counts != self.counts
+        (joined.base, joined.is_settled, joined.erased_at) != (self.base, self.is_settled, self.erased_at)
+            || joined.counts != self.counts
     }
 
     fn digest(&self, namespace: NamespaceId, user: &[u8]) -> u64 {
         let counts = self.counts.iter();
         let counts = counts.fold(0, |sum, (region, count)| digest::mixed([sum, u64::from(region.0), *count, 1]));
         let settled = u64::from(self.is_settled);
-        digest::mixed([position(namespace, user), self.base, counts, settled])
+        digest::mixed([position(namespace, user), self.base, counts, settled]) ^ self.erasure_digest(namespace, user)
+    }
+
+    fn erasure_digest(&self, namespace: NamespaceId, user: &[u8]) -> u64 {
+        if self.erased_at == 0 { 0 } else { digest::mixed([position(namespace, user), self.erased_at, 0, 0]) }
+    }
+
+    fn kept_until(&self) -> Stamp {
+        if self.erased_at == 0 { self.until } else { self.until.max(self.erased_at.saturating_add(ERASURE_MS)) }
     }
 }
 
@@ -172,6 +185,8 @@ pub(super) struct Revocations {
     known: BTreeMap<(u8, NamespaceId), BTreeMap<Box<[u8]>, Revocation>>,
     /// The sum over the revocations of each part that has any.
     digests: BTreeMap<u8, u64>,
+    /// One number for all erasures; 0 if there are none.
+    pub(super) erasure_digest: u64,
     /// The users by the stamp until which their revocation is remembered at least.
     ends: BTreeSet<(Stamp, NamespaceId, Box<[u8]>)>,
     unsaved: RevocationChanges,
@@ -202,6 +217,12 @@ impl Revocations {
         self.known.iter().flat_map(|((_, namespace), users)| users.keys().map(move |user| (*namespace, &**user)))
     }
 
+    pub(super) fn erased_users(&self) -> impl Iterator<Item = (NamespaceId, &[u8])> {
+        self.known.iter().flat_map(|((_, namespace), users)| {
+            users.iter().filter(|(_, revocation)| revocation.erased_at > 0).map(move |(user, _)| (*namespace, &**user))
+        })
+    }
+
     pub(super) fn get(&self, namespace: NamespaceId, user: &[u8]) -> Option<&Revocation> {
         if self.known.is_empty() {
             return None;
@@ -222,11 +243,13 @@ impl Revocations {
         let digest = self.digests.entry(part).or_default();
         if let Some(before) = before {
             *digest = digest.wrapping_sub(before.digest(namespace, user));
-            self.ends.remove(&(before.until, namespace, user.into()));
+            self.erasure_digest ^= before.erasure_digest(namespace, user);
+            self.ends.remove(&(before.kept_until(), namespace, user.into()));
         }
         if let Some(revocation) = &revocation {
             *digest = digest.wrapping_add(revocation.digest(namespace, user));
-            self.ends.insert((revocation.until, namespace, user.into()));
+            self.erasure_digest ^= revocation.erasure_digest(namespace, user);
+            self.ends.insert((revocation.kept_until(), namespace, user.into()));
         }
         if *digest == 0 {
             self.digests.remove(&part);
@@ -316,8 +339,11 @@ impl State {
                 digest: self.revocations.digest(),
                 digests: self.revocations.digests.clone(),
                 is_due: self.revocations.due(now).next().is_some(),
-                known: Vec::new(),
+                ..RevocationPage::default()
             },
+            RevocationsOf::Erasures { with_remains } => {
+                RevocationPage { erasures: self.erasures(*with_remains), ..RevocationPage::default() }
+            }
             RevocationsOf::Parts(parts) => {
                 let of_part =
                     |part: &u8| self.revocations.known.range((*part, NamespaceId(0))..=(*part, NamespaceId(u32::MAX)));
@@ -375,7 +401,7 @@ impl State {
     }
 
     /// The user's sessions that are revoked but not ended, whichever region orders them.
-    fn hidden(&self, namespace: NamespaceId, user: &[u8]) -> impl Iterator<Item = (&Key, &Record)> {
+    pub(super) fn hidden(&self, namespace: NamespaceId, user: &[u8]) -> impl Iterator<Item = (&Key, &Record)> {
         let theirs = self.index.user(namespace, self.residency.user_hash(user), Key::lowest(0));
         let theirs = theirs.filter_map(|key| self.records.get(key).map(|record| (key, &**record)));
         theirs.filter(|(key, record)| record.life == Life::Live && self.is_revoked(key, record))
@@ -429,6 +455,9 @@ impl ApplyContext<'_> {
                 self.plant_revocation(*namespace, user);
             }
             ended += self.end_revoked(*namespace, user, bound - ended);
+        }
+        if known.iter().any(|one| one.revocation.erased_at > 0) {
+            self.state.erase_from_outbox();
         }
         Ok(count(ended))
     }

@@ -98,7 +98,7 @@ async fn back_up(
     let (mut progress, mut done) = (Progress::new(quiet), 0);
     let (mut staying, mut own) = (Vec::new(), None);
     for (name, sealed) in &names {
-        let of_area = export_all(client, name, (*sealed, area.clone()), |sessions, homes| {
+        let of_area = export_all(client, name, (*sealed, area.clone()), None, |sessions, homes| {
             let number = sessions.len() as u64;
             if number > 0 {
                 archive.write(&Block::Sessions { namespace: name.clone(), sealed: *sealed, sessions, homes })?;

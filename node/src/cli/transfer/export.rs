@@ -3,9 +3,12 @@
 use super::{
     QuietArgs, count, export_all, private_file::PrivateFile, progress::Progress, tell_of_areas, tell_of_moves,
 };
-use crate::cli::{
-    client::{Client, NodeArgs},
-    output::{self, counted},
+use crate::{
+    cli::{
+        client::{Client, NodeArgs},
+        output::{self, counted},
+    },
+    health::remedy::word,
 };
 use clap::Args;
 use sojourn_admin::api::PortableSession;
@@ -23,6 +26,9 @@ pub struct ExportArgs {
     /// Namespace to export
     #[arg(short, long, value_name = "NAME", default_value = "default")]
     namespace: String,
+    /// Export only the sessions of this user
+    #[arg(long, value_name = "USER")]
+    user: Option<String>,
     /// Output file, readable only by its owner [default: standard output]
     #[arg(long, value_name = "FILE")]
     to: Option<PathBuf>,
@@ -38,13 +44,13 @@ pub struct ExportArgs {
 /// # Errors
 /// What went wrong, and what to do about it.
 pub async fn run(args: ExportArgs) -> anyhow::Result<()> {
-    let ExportArgs { node, namespace, to, area, quiet } = args;
+    let ExportArgs { node, namespace, user, to, area, quiet } = args;
     let client = Client::new(&node);
     let total = count(&client, &namespace).await?;
     tell_of_moves(&client, |name| name == namespace).await;
     let mut file = to.as_deref().map(PrivateFile::create).transpose()?;
     let (mut progress, mut exported) = (Progress::new(quiet), 0);
-    let staying = export_all(&client, &namespace, (false, area.clone()), |sessions, _homes| {
+    let staying = export_all(&client, &namespace, (false, area.clone()), user.clone(), |sessions, _homes| {
         let lines = lines(&sessions)?;
         match &mut file {
             Some(file) => file.write_all(&lines)?,
@@ -59,7 +65,8 @@ pub async fn run(args: ExportArgs) -> anyhow::Result<()> {
     let of_area = staying.as_ref().map(|area| format!(" in {}", area.name)).unwrap_or_default();
     quiet.say(&format!("Exported {} of {namespace}{of_area} {}.\n", counted(exported, "session"), progress.finish()));
     if let (Some(staying), None) = (&staying, area) {
-        tell_of_areas(&namespace, staying, &format!("export -n {namespace}"));
+        let of_user = user.map(|user| format!(" --user {}", word(&user))).unwrap_or_default();
+        tell_of_areas(&namespace, staying, &format!("export -n {namespace}{of_user}"));
     }
     Ok(())
 }

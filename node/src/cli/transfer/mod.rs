@@ -109,19 +109,23 @@ async fn count(client: &Client, namespace: &str) -> anyhow::Result<u64> {
     Ok(client.call(operations::count_sessions(&which)).await?.sessions)
 }
 
-/// Hands over all sessions of a namespace, page by page, with `sealed` as they are stored. The node has to be in `area`, if one is
+/// Hands over the sessions of a namespace or user, page by page, with `sealed` as they are stored. The node has to be in `area`, if one is
 /// given. Returns the area of the sessions if they stay in it.
 async fn export_all(
     client: &Client,
     namespace: &str,
     (sealed, area): (bool, Option<String>),
+    user: Option<String>,
     mut take: impl FnMut(Vec<PortableSession>, Vec<String>) -> anyhow::Result<()>,
 ) -> anyhow::Result<Option<AreaOfNode>> {
-    let mut request = ExportSessions { namespace: namespace.to_owned(), limit: None, from: None, sealed, area };
+    let mut request = ExportSessions { namespace: namespace.to_owned(), limit: None, from: None, sealed, area, user };
     let mut staying = None;
     loop {
-        let ExportedSessions { mut sessions, homes, next, area } =
+        let ExportedSessions { mut sessions, homes, indexing, next, area } =
             repeated(async || client.call(operations::export_sessions(&request)).await).await?;
+        for region in indexing {
+            output::say(&format!("Warning: {region} is still indexing sessions by user, so some may be missing.\n"));
+        }
         sessions.iter_mut().for_each(|session| session.area = area.as_ref().map(|area| area.name.clone()));
         staying = area.or(staying);
         take(sessions, homes)?;

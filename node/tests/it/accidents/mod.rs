@@ -20,7 +20,7 @@ fn metric(world: &Cluster, node: u16, name: &str) -> Option<f64> {
 }
 
 /// Stops a node of the first region in order, so that it writes a checkpoint.
-fn terminate(world: &Cluster, node: u16) {
+pub fn terminate(world: &Cluster, node: u16) {
     let pid = || {
         let nodes: serde_json::Value = serde_json::from_str(&world.dev(&["status", "-o", "json"]).out).expect("JSON");
         Pid::from_raw(nodes[usize::from(node)]["pid"].as_i64()?.try_into().ok()?)

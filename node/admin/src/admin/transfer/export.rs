@@ -4,13 +4,14 @@
 use super::{areas, in_pieces};
 use crate::{
     Node,
-    admin::{Body, HttpError, error::other_version},
+    admin::{Body, HttpError, error::other_version, user_name},
     api::{ExportSessions, ExportedSessions, PortableSession},
 };
 use axum::{Json, http::StatusCode};
 use sojourn_cluster::{
     api::Horizon,
     backend::{Backend, Read, asking},
+    cleanup::user_index::indexing_regions,
 };
 use sojourn_core::{
     Answer, Key, NamespaceId, Projection, Query,
@@ -27,7 +28,7 @@ const PAGE_BYTES: u64 = 1 << 20;
 const LOOKED_MAX: u64 = 50_000;
 
 pub async fn export(node: Node, Body(body): Body<ExportSessions>) -> Result<Json<ExportedSessions>, HttpError> {
-    let ExportSessions { namespace, limit, from, sealed, area } = body;
+    let ExportSessions { namespace, limit, from, sealed, area, user } = body;
     let namespace = node.namespace(&namespace)?;
     let area = areas::of_export(&node, &namespace, area.as_deref())?;
     let limit = limit.unwrap_or(LIMIT_MAX).clamp(1, LIMIT_MAX);
@@ -44,11 +45,23 @@ pub async fn export(node: Node, Body(body): Body<ExportSessions>) -> Result<Json
     if from.is_none() {
         tracing::info!(target: "audit", namespace = namespace.name, sealed, "exporting sessions");
     }
+    let (mut filter, mut indexing) = (Filter::default(), Vec::new());
+    if let Some(user) = user {
+        if user.is_empty() {
+            return Err(HttpError::new(StatusCode::BAD_REQUEST, "the user to export is empty", "specify a user"));
+        }
+        filter.user = Some(user_name::resolve(&node, namespace.id, &user).await?.into());
+        if from.is_none() {
+            let regions = [vec![node.admin.host.here()], node.backend.other_regions()].concat();
+            let unfinished = indexing_regions(&node.admin.host, &regions, Some(namespace.id)).await;
+            indexing.extend(unfinished.into_iter().map(|region| node.region_name(region)));
+        }
+    }
     let backend: &dyn Backend = if sealed { &node.admin.store } else { &*node.backend };
     let (mut sessions, mut looked) = (Vec::new(), 0);
     while let Some(from) = next.filter(|_| sessions.is_empty() && looked < LOOKED_MAX) {
         let run = node.backend.region().slots.run_of(from.slot);
-        let scanned = asking::scan_run(&*node.backend, run, (namespace.id, Filter::default()), from, limit);
+        let scanned = asking::scan_run(&*node.backend, run, (namespace.id, filter.clone()), from, limit);
         let Some((mut lines, after)) = scanned.await? else { continue };
         let count = page_length(namespace.id, &lines);
         next = lines.get(count).and_then(|line| position(namespace.id, line)).or(after);
@@ -57,7 +70,7 @@ pub async fn export(node: Node, Body(body): Body<ExportSessions>) -> Result<Json
         looked += limit;
     }
     let (sessions, homes) = sessions.into_iter().unzip();
-    Ok(Json(ExportedSessions { sessions, homes, next: next.map(Cursor::to_number), area }))
+    Ok(Json(ExportedSessions { sessions, homes, indexing, next: next.map(Cursor::to_number), area }))
 }
 
 /// How many of these sessions fit on a page: at least one. Those at one position stay together, so that the next page starts

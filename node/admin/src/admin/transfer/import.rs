@@ -111,6 +111,8 @@ async fn without_revoked(
         let Some(owner) = arrival.view.owner.as_deref_mut() else { return true };
         let Some(known) = known.get(&owner.user) else { return true };
         let epoch = epoch_here(arrival.epoch, known);
+        // The shard would refuse it too, but only after logging the contents.
+        let epoch = epoch.filter(|epoch| known.erased_at == 0 || *epoch == known.epoch());
         owner.revocation_epoch = epoch.unwrap_or_default();
         if epoch.is_none() {
             imported.rejected.push(Reason::Revoked.at(arrival.at));

@@ -116,7 +116,13 @@ impl Destination<'_> {
             idle_timeout_ms: times.idle_timeout_ms,
             idle_deadline: times.idle_deadline,
             absolute_deadline: times.absolute_deadline,
-            owner: stated.or(found),
+            owner: match (stated, found) {
+                // A backup from before `user_path` was set may have labels alone, and a revoked user must still be recognized.
+                (Some(stated), Some(found)) if stated.user.is_empty() => {
+                    Some(Box::new(Owner { user: found.user, ..*stated }))
+                }
+                (stated, found) => stated.or(found),
+            },
             field_count: fields.len() as u64,
             bytes,
             fields,

@@ -31,6 +31,9 @@ pub struct ExportSessions {
     /// Fail unless the node is in this area.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub area: Option<String>,
+    /// Only the sessions of this user.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
 }
 
 /// The area of the answering node.
@@ -76,6 +79,9 @@ pub struct ExportedSessions {
     // Not a field of the session, which earlier releases would reject.
     #[serde(default)]
     pub homes: Vec<String>,
+    /// On the first page for a `user`: regions that are still indexing by `user_path`, so that sessions may be missing.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub indexing: Vec<String>,
     /// Null on the last page. It needs 64-bit integer precision.
     pub next: Option<u64>,
     /// Present for a namespace with data residency. Sessions of other areas are not exported.

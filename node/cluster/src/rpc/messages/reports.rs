@@ -1,7 +1,7 @@
 //! The messages of session traces, upgrades and erasures.
 
 use sojourn_consensus::shard::Ending;
-use sojourn_core::{Life, ShardId, Stamp, View};
+use sojourn_core::{Life, ShardId, Stamp, View, region::ErasureStage};
 use sojourn_proto::wire_struct;
 use std::collections::BTreeMap;
 
@@ -93,3 +93,14 @@ pub struct Erasure {
 }
 
 wire_struct!(Erasure { version, indexes });
+
+/// How far a region is with erasing a user.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ErasureProgress {
+    /// The user's last erasure that the region knows; 0 if none.
+    pub erased_at: Stamp,
+    /// The first stage that is not complete.
+    pub pending: Option<ErasureStage>,
+}
+
+wire_struct!(ErasureProgress { erased_at, pending });

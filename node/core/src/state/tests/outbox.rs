@@ -5,10 +5,12 @@ use super::{
     *,
 };
 use crate::{
+    Owner,
     change_feed::FeedBounds,
+    query::RevocationsOf,
     reconciliation::Orphaned,
     samples::conflicts,
-    state::{Conflict, JOURNAL},
+    state::{Conflict, JOURNAL, Revocation, UserRevocation},
     tombstones::Return,
 };
 
@@ -193,4 +195,37 @@ fn a_witness_confirms_a_clear_only_after_it_has_promised() {
     assert_eq!(run(&mut ap, T + 5, "any", check.clone()), Outcome::Nothing);
     run(&mut ap, T + 5, "any", promise(NA, 7));
     assert_eq!(run(&mut ap, T + 5, "any", check), Outcome::Count(0));
+}
+
+#[test]
+fn writes_of_an_erased_user_stay_out_of_the_outbox_and_the_conflict_log() {
+    let revocation = Revocation { erased_at: T, ..Revocation::default().revoked_by(NA, T) };
+    let known = vec![UserRevocation { namespace: key("a").namespace(), user: (*b"ann").into(), revocation }];
+    let erase =
+        |state: &mut State| run(state, T + 7, "any", Op::LearnRevocations { known: known.clone(), count_max: 9 });
+    for is_erased_first in [false, true] {
+        let (na, mut eu, effects) = moved_on(&["a", "b"]);
+        let owner =
+            |of: &Key| (*of == key("a")).then(|| Box::new(Owner { user: (*b"ann").into(), ..Owner::default() }));
+        let records =
+            na.records(None).map(|(key, record)| (key.clone(), Record { owner: owner(key), ..Record::clone(record) }));
+        let mut na = State::restore(na.meta(), records);
+        let late_writes = unreconciled(&na, ALL);
+        if is_erased_first {
+            erase(&mut na);
+            assert!(na.erasures(true).has_sessions);
+        }
+        tell_unreconciled(&mut na, T + 4, changes(0, &effects));
+        if !is_erased_first {
+            erase(&mut na);
+        }
+        assert_eq!(Vec::from_iter(na.meta().outbox[&NA].keys()), [&key("b")]);
+
+        erase(&mut eu);
+        run(&mut eu, T + 8, "any", settle(5, false, late_writes));
+        assert_eq!(Vec::from_iter(conflicts(&eu).into_iter().map(|conflict| conflict.key)), [key("b")]);
+        let may_forget =
+            |days: u64| restored(&eu).revocation_page(T + days * 86_400_000, &RevocationsOf::Digests).is_due;
+        assert_eq!([399, 400].map(may_forget), [false, true]);
+    }
 }
