@@ -14,7 +14,7 @@ pub use slots::{SLOT_MOVES_MAX, SlotMoves, WantedMove};
 use crate::{
     access::{self, User, UserRefusal, Users},
     control::WorldNamespace,
-    ids::{NamespaceId, NodeId, RegionId, ShardId, Slot, SlotTable},
+    ids::{NamespaceId, NodeId, RegionId, ShardId, Slot, SlotTable, Stamp},
     minted_ids::MintKey,
     placement::{self, GroupName},
     policy::{Namespace, Policy, default_namespace},
@@ -90,6 +90,10 @@ pub struct RegionState {
     pub users: Users,
     /// The other key whose ids the region takes, while `world.secret` changes.
     pub other_key: OtherKey,
+    /// The `user_path` by which all of this region's sessions in a namespace are indexed.
+    pub indexed_paths: BTreeMap<NamespaceId, String>,
+    /// The last completed pass of each stage of erasing users.
+    pub erasure_passes: BTreeMap<ErasureStage, ErasurePass>,
 }
 
 /// The node that votes for its region in the world's control group.
@@ -100,6 +104,24 @@ pub struct Delegate {
     /// A random number drawn when the first delegate was named, and kept since. It distinguishes the region from
     /// another one that is founded under its name.
     pub mark: u128,
+}
+
+/// What a region removes of erased users, in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ErasureStage {
+    /// Sessions and conflict log entries.
+    Records,
+    /// What is left of them in logs, snapshots and engine files.
+    Files,
+}
+
+/// One pass of an [`ErasureStage`], which covers all erasures that were known when it began.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ErasurePass {
+    /// See [`crate::State::erasure_digest`].
+    pub digest: u64,
+    /// When it began.
+    pub began_at: Stamp,
 }
 
 impl Default for RegionState {
@@ -124,6 +146,8 @@ impl Default for RegionState {
             slot_moves: SlotMoves::default(),
             users: Users::new(),
             other_key: OtherKey::None,
+            indexed_paths: BTreeMap::new(),
+            erasure_passes: BTreeMap::new(),
         }
     }
 }
@@ -310,6 +334,18 @@ pub enum RegionCommand {
         /// The other one.
         other: OtherKey,
     },
+    /// Records a completed pass of erasing users.
+    RecordErasure {
+        /// What was removed.
+        stage: ErasureStage,
+        /// For which erasures.
+        pass: ErasurePass,
+    },
+    /// Replaces [`RegionState::indexed_paths`].
+    SetIndexedPaths {
+        /// The paths.
+        paths: BTreeMap<NamespaceId, String>,
+    },
 }
 
 /// The answer to a region command.
@@ -494,6 +530,8 @@ impl RegionState {
             RegionCommand::CloseSlots { number, slots } => self.close_slots(number, &slots),
             RegionCommand::GiveSlotsUp { number } => self.give_slots_up(number)?,
             RegionCommand::ChangeMintKeys { over, key, other } => self.change_mint_keys(&over, key, other),
+            RegionCommand::SetIndexedPaths { paths } => self.indexed_paths = paths,
+            RegionCommand::RecordErasure { stage, pass } => self.erasure_passes.extend([(stage, pass)]),
         }
         Ok(RegionOutcome::Done)
     }

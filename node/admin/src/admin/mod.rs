@@ -6,6 +6,7 @@ mod audit;
 mod cluster;
 mod conflicts;
 pub(super) mod control;
+mod erasure;
 mod error;
 mod guard;
 mod keys;
@@ -26,6 +27,7 @@ mod trace;
 mod trace_answer;
 mod transfer;
 pub(super) mod upgrade;
+mod user_name;
 mod users;
 
 pub(super) use error::{Body, HttpError, unknown_path};

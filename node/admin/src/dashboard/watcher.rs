@@ -14,7 +14,7 @@ use super::{
 use crate::{
     Judge, Node, Seen, SeenRegion,
     api::{
-        Namespace, Status,
+        Namespace, Status, Upgrade,
         stats::{Stats, StatsHistory, Usual},
     },
     status::rates::Rates,
@@ -25,7 +25,6 @@ use serde_json::Value;
 use sojourn_cluster::{backend::Backend, node::RegionNode};
 use sojourn_core::region::RegionState;
 use sojourn_gateway::health::{Alert, Alerts, Figures};
-use sojourn_storage::env::machine_memory_bytes;
 use std::{
     collections::BTreeSet,
     path::PathBuf,
@@ -49,7 +48,6 @@ pub struct Watcher {
     pub(super) figures: Mutex<Figures>,
     /// The node's own memory, as last measured.
     pub(super) memory: Mutex<Option<MemoryUse>>,
-    pub(super) memory_limit_bytes: u64,
     /// The node's own counters in the last minute.
     pub(super) rates: Mutex<Rates>,
     /// When all other regions last told the names of their nodes.
@@ -68,6 +66,7 @@ pub(super) struct Known {
     /// What the nodes of the region do.
     pub activity: Activity,
     pub history: History,
+    pub namespaces: Option<Vec<Namespace>>,
     breakdown: Breakdown,
     usual: Usual,
     /// The region's nodes and groups, once they were asked.
@@ -107,7 +106,7 @@ impl Known {
             world: picture.world.clone(),
             upgrade: picture.upgrade.clone(),
             migrations: Some(picture.migrations.clone()),
-            namespaces: Some(region.namespaces.values().map(Namespace::from).collect()),
+            namespaces: self.namespaces.clone(),
             rebalance: picture.rebalance.clone(),
             stats: Some(picture.stats.clone()),
         });
@@ -168,6 +167,7 @@ impl Watcher {
             picture: Picture::default(),
             activity: Activity::default(),
             history: History::open(&**disk, &directory),
+            namespaces: None,
             breakdown: Breakdown::default(),
             usual: Usual::default(),
             status: None,
@@ -182,7 +182,6 @@ impl Watcher {
             judge,
             figures: Mutex::default(),
             memory: Mutex::default(),
-            memory_limit_bytes: machine_memory_bytes(),
             rates: Mutex::default(),
             named_at: Mutex::default(),
             known: Mutex::new(known),
@@ -224,13 +223,13 @@ impl Watcher {
         self.known.lock().alerts.now().to_vec()
     }
 
-    /// Whether all regions are known to write the format of this build.
-    pub(super) fn is_upgraded(&self) -> bool {
+    /// The upgrade, if all regions are known to write the format of this build.
+    pub(super) fn finalized_upgrade(&self) -> Option<Upgrade> {
         let known = self.known.lock();
         let Picture { upgrade, world, .. } = &known.picture;
         let regions =
             world.iter().flat_map(|world| &world.regions).filter(|region| region.phase != "forgotten").count();
-        upgrade.as_ref().is_some_and(|upgrade| upgrade.finalized && upgrade.regions.len() == regions)
+        upgrade.clone().filter(|upgrade| upgrade.finalized && upgrade.regions.len() == regions)
     }
 
     /// How many live sessions the region holds, if that is known.

@@ -2,7 +2,8 @@
 
 use super::{RegionNode, server::RemoteServer};
 use crate::{
-    cleanup::{residency::ResidencyEnforcement, tombstones::TombstoneCollector},
+    admin::restore,
+    cleanup::{residency::ResidencyEnforcement, tombstones::TombstoneCollector, user_erasure, user_index},
     control::{Control, ControlOptions, namespaces::NamespaceSync},
     failover::{self, driver::Driver},
     geo::home_choice::Region,
@@ -173,6 +174,7 @@ impl WorldConnector {
                 control.clone(),
                 collector.clone(),
             ));
+            node.eraser().start(&controllers, Some(collector.clone()));
             controllers.spawn(collector);
             controllers.spawn(FormerOrigins(store.clone()));
             controllers.spawn(RevocationSync(store.clone()));
@@ -198,6 +200,9 @@ impl WorldConnector {
         node.codec.serve_remote(&mut handlers);
         node.mint_keys.serve_remote(&mut handlers);
         node.operator.serve_remote(&mut handlers);
+        restore::serve_remote(&node.codec, &mut handlers);
+        user_erasure::serve_remote(&node.store, &mut handlers);
+        user_index::serve_remote(&node.host, &mut handlers);
         revocations::serve_remote(&node.store, &mut handlers);
         Arc::new(RemoteRequests { store: node.store.clone() }).serve_remote(&mut handlers);
         let sender = StreamSender::new(node.host.clone(), node.store.route.clone(), self.peers(node), self.bounds);

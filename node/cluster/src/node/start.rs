@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     admin::Operator,
-    cleanup::{expiry::Expiry, log_space::LogSpace},
+    cleanup::{expiry::Expiry, log_space::LogSpace, user_erasure::Eraser, user_index::UserIndex},
     controller::Supervisor,
     failover::unsettled_pages,
     host::{
@@ -90,6 +90,7 @@ impl RegionNode {
         let host = Arc::new(Host {
             peers: Peers { rpc, written: options.proposer.written.clone() },
             leases: Arc::new(Leases::new(env.clock.clone())),
+            memory_full: Default::default(),
             shards: Shards::default(),
             router: OnceLock::new(),
             until_handover: controllers.group(),
@@ -181,11 +182,19 @@ impl RegionNode {
         until_handover.spawn(LeaderRefresh { route: store.route.clone() });
     }
 
-    /// Starts key rotation and re-encryption. Called once, after the key ring is loaded.
+    /// Starts the controllers that need encryption keys. Called once, after the key ring is loaded.
     pub fn start_codec_tasks(&self) {
         let controllers = self.controllers.group();
         controllers.spawn(KeyRotation { codec: self.codec.clone() });
         controllers.spawn(Reencryption::new(self.codec.clone()));
+        controllers.spawn(UserIndex { codec: self.codec.clone(), metadata: self.metadata.clone() });
+        if !self.host.options.has_neighbours {
+            self.eraser().start(&controllers, None);
+        }
+    }
+
+    pub(super) fn eraser(&self) -> Eraser {
+        Eraser { codec: self.codec.clone(), metadata: self.metadata.clone(), storage: self.storage.clone() }
     }
 
     /// Connects this node to the other regions, and to the control group's state, which says which region acts for

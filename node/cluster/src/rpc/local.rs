@@ -11,7 +11,10 @@ use super::{
         status::NodeStatus,
     },
 };
-use crate::backend::moving::{MovingAnswer, MovingRequest};
+use crate::backend::{
+    admit::memory_full::MemoryPressure,
+    moving::{MovingAnswer, MovingRequest},
+};
 use sojourn_consensus::raft::{NotTransferred, RebuildMark};
 use sojourn_core::{
     Answer, Key, NamespaceId, NodeId, Outcome, Record, RegionId, ShardId, Slot,
@@ -109,6 +112,9 @@ pub const WRITE_IMMEDIATE: Call<ShardWrites, FromLeader<Vec<Outcome>>> = Call::n
 
 /// As [`READ`], without the answers that would wait for another region.
 pub const READ_IMMEDIATE: Call<ShardReads, FromLeader<Vec<Option<Answer>>>> = Call::new(39).since(13);
+
+/// As [`MEMORY_FULL`], with a level.
+pub const MEMORY_PRESSURE: Call<Versioned<MemoryPressure>> = Call::new(90).since(13);
 
 /// A published message: namespace, channel, message.
 pub type Published = (sojourn_core::NamespaceId, (Box<[u8]>, Box<[u8]>));

@@ -12,16 +12,17 @@ use super::{
             CatchUpReply, CatchUpRequest, CopyReply, CopyRequest, DigestRequest, Digests, Follow, FollowReply, Survey,
             Tick,
         },
-        reports::{RegionFormats, RegionTrace},
+        reports::{ErasureProgress, RegionFormats, RegionTrace},
         status::KeyMark,
     },
 };
 use crate::backend::bulk::{BulkOperation, BulkOutcome};
 use sojourn_core::{
-    Answer, Command, Key, Outcome, Projection, RegionId, Stamp,
+    Answer, Command, Key, NamespaceId, Outcome, Projection, RegionId, Stamp,
     key_leases::Intent,
     query::{RevocationPage, RevocationsOf},
 };
+use std::collections::BTreeMap;
 
 /// Opens the replication stream of a shard.
 pub const FOLLOW: Call<Versioned<Follow>, Plain<FollowReply>> = Call::new(30).bulk();
@@ -107,3 +108,13 @@ pub const MIGRATING_READ: Call<Checked<(Key, Projection)>, Fallible<Answer>> = C
 
 /// The same for [`WRITE`].
 pub const MIGRATING_WRITE: Call<Versioned<Vec<Command>>, Versioned<Vec<WireResult<Outcome>>>> = Call::new(62).since(12);
+
+/// Sessions from a backup, for the region that was their home to create.
+pub const RESTORE: Call<Versioned<Vec<Command>>, Versioned<Vec<WireResult<Outcome>>>> = Call::new(90).since(13);
+
+/// The `user_path` by which a region has indexed each namespace.
+pub const INDEXED_PATHS: Call<Empty, Versioned<BTreeMap<NamespaceId, String>>> = Call::new(91).since(13);
+
+/// How far a region is with erasing a user, who is named as in revocations.
+pub const ERASURE_PROGRESS: Call<Versioned<(NamespaceId, Box<[u8]>)>, Fallible<ErasureProgress>> =
+    Call::new(92).since(13);

@@ -17,9 +17,11 @@ pub(crate) mod mint_keys;
 pub(crate) mod missed_rollbacks;
 mod missing_ids;
 pub(crate) mod rebalance;
+mod rebuilds;
 pub(crate) mod revocations;
 pub(crate) mod slots;
 pub(crate) mod turns;
+mod user_index;
 
 use crate::{
     admin::AdminError,

@@ -49,6 +49,9 @@ pub enum Block {
         sealed: bool,
         /// The sessions.
         sessions: Vec<PortableSession>,
+        /// The home region of each. Earlier releases recorded none.
+        #[serde(default)]
+        homes: Vec<String>,
     },
     /// Some of the revocations that were known when all sessions had been read.
     Revocations(Vec<Revoked>),
@@ -170,6 +173,13 @@ impl<R: Read> Reader<R> {
         if let Some(failure) = read.as_ref().err().filter(|error| error.kind() != std::io::ErrorKind::UnexpectedEof) {
             bail!("{failure}");
         }
+        if magic.starts_with(b"REDIS") || magic.starts_with(b"VALKEY") {
+            let advice = "this is a Redis dump (load it into a Redis server, then use `sojourn migrate start`)";
+            return Err(anyhow::Error::new(NotABackup).context(advice));
+        }
+        if magic.starts_with(b"{") {
+            return Err(anyhow::Error::new(NotABackup).context("this is JSON (use `sojourn import` for an export)"));
+        }
         ensure!(read.is_ok() && magic[..7] == MAGIC[..7], NotABackup);
         ensure!(
             [MAGIC[7], SEALED_VERSION, STAYING_VERSION].contains(&magic[7]),
@@ -254,7 +264,7 @@ mod tests {
         let session: PortableSession = serde_json::from_str(r#"{"id":"a","value":"v"}"#).expect("a session");
         let revoked = Revoked { namespace: "shop".to_owned(), user: b"7".as_slice().into(), revocation_epoch: 2 };
         let sessions = vec![session.clone(), session];
-        let sessions = Block::Sessions { namespace: "shop".to_owned(), sealed: true, sessions };
+        let sessions = Block::Sessions { namespace: "shop".to_owned(), sealed: true, sessions, homes: Vec::new() };
         vec![sessions, Block::Revocations(vec![revoked])]
     }
 

@@ -53,8 +53,9 @@ pub struct BackupArgs {
 enum Act {
     /// Check a backup for truncation and corruption, and show what it contains
     Verify {
-        /// Backup file or S3 URL
-        file: PathBuf,
+        /// Backup files or S3 URLs
+        #[arg(required = true)]
+        file: Vec<PathBuf>,
     },
 }
 
@@ -65,7 +66,7 @@ enum Act {
 pub async fn run(args: BackupArgs) -> anyhow::Result<()> {
     let BackupArgs { node, file, area, keep, overwrite, quiet, act } = args;
     match (act, file) {
-        (Some(Act::Verify { file }), _) => verify(&file),
+        (Some(Act::Verify { file }), _) => verify_all(&file),
         (None, Some(file)) => {
             back_up(&Client::new(&node), (&file, keep.map(usize::from), overwrite), area, quiet).await
         }
@@ -97,10 +98,10 @@ async fn back_up(
     let (mut progress, mut done) = (Progress::new(quiet), 0);
     let (mut staying, mut own) = (Vec::new(), None);
     for (name, sealed) in &names {
-        let of_area = export_all(client, name, (*sealed, area.clone()), |sessions| {
+        let of_area = export_all(client, name, (*sealed, area.clone()), None, |sessions, homes| {
             let number = sessions.len() as u64;
             if number > 0 {
-                archive.write(&Block::Sessions { namespace: name.clone(), sealed: *sealed, sessions })?;
+                archive.write(&Block::Sessions { namespace: name.clone(), sealed: *sealed, sessions, homes })?;
             }
             done += number;
             progress.add(number, Some(done as f64 / expected.max(1) as f64));
@@ -133,6 +134,13 @@ async fn back_up(
     if let (Some(own), None) = (&own, area) {
         tell_of_areas(&staying.join(", "), own, "backup FILE");
     }
+    Ok(())
+}
+
+/// A corrupt backup does not keep the others from being checked.
+fn verify_all(paths: &[PathBuf]) -> anyhow::Result<()> {
+    let errors = Vec::from_iter(paths.iter().filter_map(|path| verify(path).err()).map(|error| format!("{error:#}")));
+    anyhow::ensure!(errors.is_empty(), errors.join("\n"));
     Ok(())
 }
 

@@ -109,22 +109,26 @@ async fn count(client: &Client, namespace: &str) -> anyhow::Result<u64> {
     Ok(client.call(operations::count_sessions(&which)).await?.sessions)
 }
 
-/// Hands over all sessions of a namespace, page by page, with `sealed` as they are stored. The node has to be in `area`, if one is
+/// Hands over the sessions of a namespace or user, page by page, with `sealed` as they are stored. The node has to be in `area`, if one is
 /// given. Returns the area of the sessions if they stay in it.
 async fn export_all(
     client: &Client,
     namespace: &str,
     (sealed, area): (bool, Option<String>),
-    mut take: impl FnMut(Vec<PortableSession>) -> anyhow::Result<()>,
+    user: Option<String>,
+    mut take: impl FnMut(Vec<PortableSession>, Vec<String>) -> anyhow::Result<()>,
 ) -> anyhow::Result<Option<AreaOfNode>> {
-    let mut request = ExportSessions { namespace: namespace.to_owned(), limit: None, from: None, sealed, area };
+    let mut request = ExportSessions { namespace: namespace.to_owned(), limit: None, from: None, sealed, area, user };
     let mut staying = None;
     loop {
-        let ExportedSessions { mut sessions, next, area } =
+        let ExportedSessions { mut sessions, homes, indexing, next, area } =
             repeated(async || client.call(operations::export_sessions(&request)).await).await?;
+        for region in indexing {
+            output::say(&format!("Warning: {region} is still indexing sessions by user, so some may be missing.\n"));
+        }
         sessions.iter_mut().for_each(|session| session.area = area.as_ref().map(|area| area.name.clone()));
         staying = area.or(staying);
-        take(sessions)?;
+        take(sessions, homes)?;
         match next {
             Some(next) => request.from = Some(next),
             None => return Ok(staying),
@@ -132,10 +136,10 @@ async fn export_all(
     }
 }
 
-/// Says at once what would not pass by itself, such as an upgrade that has not ended. Returns the area of the node.
-async fn check_importing(client: &Client) -> anyhow::Result<Option<AreaOfNode>> {
+/// Says at once what would not pass by itself, such as an upgrade that has not ended. Returns what the node says of itself.
+async fn check_importing(client: &Client) -> anyhow::Result<Imported> {
     let nothing = ImportSessions { namespace: "default".to_owned(), ..ImportSessions::default() };
-    Ok(client.call(operations::import_sessions(&nothing)).await?.area)
+    client.call(operations::import_sessions(&nothing)).await
 }
 
 /// Writes pages of sessions, `at_once` at a time, and hands over what became of each, in order, with what belongs to it.

@@ -3,7 +3,7 @@
 use super::follow_all;
 use sojourn_test_kit::{
     Launch, Said,
-    cluster::{Cluster, na},
+    cluster::{Cluster, eu, na},
     free_ports, required, said,
     servers::Server,
     until,
@@ -22,6 +22,24 @@ fn the_runbook_undoes_a_flushall() {
     assert_eq!(world.answer_at(na(0), "FLUSHALL"), "+OK");
     follow_all(&world, "deleted.md");
     assert_eq!(world.answer_at(na(0), "GET sess:1"), "kept");
+}
+
+#[test]
+fn a_restore_keeps_the_home_regions_that_exist() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("backup").display().to_string();
+    let old = crate::spec("na,eu,apac", 1).dev();
+    for (port, id) in [(na(0), "na"), (eu(0), "eu"), (eu(0) + 100, "apac")] {
+        assert_eq!(old.answer_at(port, &format!("SET {id} 1 EX 3600")), "+OK");
+    }
+    old.wait_for_count(na(0), 3);
+    old.done(&["backup", &file]);
+    drop(old);
+    // apac has the number that eu had.
+    let new = crate::spec("na,apac", 1).dev();
+    until("the dashboard lists the other region's node", || new.live(2)["remote_nodes"]["apac"][0] == "apac-0");
+    new.run(&["restore", &file, "--accept-revived"]).reports(0, &["Restored 3 sessions"]);
+    assert_eq!(["na", "eu", "apac"].map(|id| new.json(&["session", "get", id])["home"].clone()), ["na", "na", "apac"]);
 }
 
 /// SeaweedFS, where the user `backup` may use the bucket `sessions`.
@@ -125,4 +143,14 @@ fn backups_in_s3_are_named_pruned_checked_and_restored() {
     run(&format!("restore {url} --undelete --accept-revived")).done();
     assert_eq!(world.answer_at(na(0), "DBSIZE"), ":700");
     assert_eq!(world.answer_at(na(0), "GET sess:699"), values[699]);
+
+    let unit = fs::read_to_string(sojourn_test_kit::workspace().join("deploy/systemd/sojourn-backup.service"))
+        .expect("a unit");
+    let script = unit.split_once("ExecStart=").and_then(|(_, rest)| rest.split('\'').nth(1)).expect("a script");
+    let mut timer = Command::new("/bin/sh");
+    timer.arg("-c").arg(script.replace("$$", "$").replace("/usr/bin/sojourn", &crate::program())).env_clear();
+    timer.env("SOJOURN_NODE", world.at(2)).env("AWS_ENDPOINT_URL", format!("http://{}", server.address));
+    timer.env("AWS_ACCESS_KEY_ID", "backup\n").env("AWS_SECRET_ACCESS_KEY", "secret\n");
+    sojourn_test_kit::said(timer.env("BACKUP_URL", "s3://sessions/timer/")).done();
+    assert!(names().iter().any(|name| name.starts_with("timer/cluster-")));
 }
