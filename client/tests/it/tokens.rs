@@ -101,7 +101,7 @@ async fn where_reads_go_home_no_copy_answers(eu: &Region, [_, in_eu, _]: &[Clien
 }
 
 async fn without_its_home_a_read_ends_in_time(eu: &Region, id: &SessionId, seen: Token) {
-    let hasty = connect_hasty(eu.builder("default").deadline(Duration::from_secs(3))).await;
+    let hasty = connect_hasty(eu.builder("default").deadline(Duration::from_millis(300))).await;
     let patient = connect(eu).await;
     hasty.resume(id, seen);
     patient.resume(id, seen);
@@ -117,6 +117,7 @@ async fn without_its_home_a_read_ends_in_time(eu: &Region, id: &SessionId, seen:
         }
     }
     assert!(matches!(ended, Some(Err(Error::Unavailable { .. }))), "{ended:?}");
+    assert!(patient.get(id).await.expect("the default deadline outlasts a failover").is_some());
 }
 
 fn token(client: &Client, id: &SessionId) -> Token {

@@ -37,6 +37,16 @@ pub enum Reads {
     Home,
 }
 
+/// Who has to log a logout before it is acknowledged.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LogoutAck {
+    /// A region that could take over, unless the consistency is [`Consistency::Bounded`].
+    #[default]
+    Geo,
+    /// Only the session's primary.
+    Local,
+}
+
 /// How a namespace behaves across regions: see `docs/consistency.md`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Consistency {
@@ -204,6 +214,8 @@ pub struct Policy {
     pub abroad: Abroad,
     /// What reads and new keys can rely on across regions.
     pub consistency: Consistency,
+    /// Whether logouts wait for another region.
+    pub logout_ack: LogoutAck,
 }
 
 const MINUTE_MS: u64 = 60_000;
@@ -247,6 +259,7 @@ impl Default for Policy {
             stay: Stay::default(),
             abroad: Abroad::default(),
             consistency: Consistency::default(),
+            logout_ack: LogoutAck::default(),
         }
     }
 }
@@ -275,6 +288,11 @@ impl Policy {
     /// The consistency in effect. During a store migration one region serves all sessions, without leases.
     pub fn effective_consistency(&self) -> Consistency {
         if self.moving.migration.is_some() { Consistency::Bounded } else { self.consistency }
+    }
+
+    /// Whether another region has to confirm logouts.
+    pub fn confirms_logouts(&self) -> bool {
+        self.logout_ack == LogoutAck::Geo && self.effective_consistency() != Consistency::Bounded
     }
 
     /// Whether a region has to reserve a key before it creates it conditionally. See [`crate::key_leases`].

@@ -72,34 +72,20 @@ pub struct Batch {
 
 impl Default for Batch {
     fn default() -> Self {
-        let (
-            entries,
-            responses,
-            replied,
-            calls,
-            waiting,
-            unfinished,
-            has_changed,
-            is_slow,
-            has_regions,
-            staged,
-            load,
-            sample,
-        ) = Default::default();
         Self {
-            entries,
-            responses,
-            replied,
-            calls,
-            waiting,
-            unfinished,
-            has_changed,
-            is_slow,
-            has_regions,
-            staged,
-            load,
+            entries: VecDeque::new(),
+            responses: VecDeque::new(),
+            replied: (0, 0),
+            calls: Calls::default(),
+            waiting: 0,
+            unfinished: 0,
+            has_changed: false,
+            is_slow: false,
+            has_regions: false,
+            staged: Reply::default(),
+            load: [0; 4],
             reads_max: READS_AT_FIRST,
-            sample,
+            sample: (0, 0),
         }
     }
 }

@@ -28,6 +28,7 @@ use super::{
 };
 use bytes::{Buf, BytesMut};
 use futures::FutureExt;
+use sojourn_cluster::backend::failover_wait::FailoverWait;
 use std::{
     io,
     sync::Arc,
@@ -78,6 +79,7 @@ pub struct Connection<S> {
     server: Arc<Server>,
     inbox: mpsc::UnboundedReceiver<Arc<Push>>,
     patience: Patience,
+    failover: FailoverWait,
 }
 
 /// Which of the requests that have arrived were run.
@@ -121,13 +123,14 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
             server,
             inbox,
             patience: Patience::default(),
+            failover: FailoverWait::default(),
         }
     }
 
     /// Serves the client until the connection ends. It borrows, because a future keeps room for each place to which a value moves, and
     /// every idle client would pay for that.
     pub async fn run(&mut self) {
-        let end = self.serve().await;
+        let end = self.failover.clone().scope(self.serve()).await;
         // Commands that are left must not go on.
         self.batch = Batch::default();
         match end {
@@ -214,7 +217,18 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
                         if run.batch.may_cross_regions() && (run.batch.is_full() || runs_alone(args, run.session)) {
                             return Ok(Ran::Some);
                         }
-                        run.request(args, Some(now)).await;
+                        let mut queued = BytesMut::new();
+                        let watch =
+                            async { Box::pin(watch_for_queued(&mut self.stream, &mut queued, &self.failover)).await };
+                        tokio::select! {
+                            biased;
+                            () = run.request(args, Some(now)) => {}
+                            () = watch => {}
+                        }
+                        if !queued.is_empty() {
+                            self.server.stats.bytes_in.add(queued.len() as u64);
+                            self.input.extend_from_slice(&queued);
+                        }
                     }
                     bytes
                 }
@@ -252,12 +266,12 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
     /// Waits for the requests under way. Those that take long are cancelled if the client hangs up: it has probably
     /// asked another node since, and a write that is still being retried here could be applied after that.
     async fn finish(&mut self) -> Result<(), End> {
-        let Self { stream, input, batch, reply, session, server, .. } = self;
+        let Self { stream, input, batch, reply, session, server, failover, .. } = self;
         let gives_up = async {
             let first = sleep(GIVES_UP_AFTER);
             let due = first.deadline();
             first.await;
-            until_disconnected(stream, input, &server.stats.bytes_in).await;
+            until_disconnected(stream, input, &server.stats.bytes_in, failover).await;
             GIVES_UP_AFTER + due.elapsed()
         };
         tokio::select! {
@@ -305,7 +319,10 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
                 }
                 read = self.stream.read_buf(&mut self.input), if !has_left && self.input.len() < LEFT_BYTES_MAX => match read {
                     Ok(0) | Err(_) => has_left = true,
-                    Ok(bytes) => self.server.stats.bytes_in.add(bytes as u64),
+                    Ok(bytes) => {
+                        self.failover.note_queued();
+                        self.server.stats.bytes_in.add(bytes as u64);
+                    }
                 },
                 () = sleep_until(since + GIVES_UP_AFTER), if has_left => {
                     tracing::debug!(client = self.session.client.id, "cancelling requests: client disconnected");
@@ -441,13 +458,28 @@ fn runs_alone(args: Args<'_>, session: &Session) -> bool {
     call::find(args).is_ok_and(|spec| spec.has(flag::BARRIER) || session.transaction.is_some() && spec.name == "exec")
 }
 
+/// Notices a request, or a hang-up, behind one that runs alone. Never completes.
+async fn watch_for_queued(stream: &mut (impl AsyncRead + Unpin), queued: &mut BytesMut, failover: &FailoverWait) {
+    sleep(READ_AHEAD_AFTER).await;
+    // The next read finds the end of the stream again.
+    drop(stream.read_buf(queued).await);
+    failover.note_queued();
+    std::future::pending().await
+}
+
 /// Reads until the client hangs up. Never completes if the client sends more than [`LEFT_BYTES_MAX`] before.
-async fn until_disconnected(stream: &mut (impl AsyncRead + Unpin), input: &mut BytesMut, bytes_in: &Counter) {
+async fn until_disconnected(
+    stream: &mut (impl AsyncRead + Unpin),
+    input: &mut BytesMut,
+    bytes_in: &Counter,
+    failover: &FailoverWait,
+) {
     while input.len() < LEFT_BYTES_MAX {
         match stream.read_buf(input).await {
             Ok(0) | Err(_) => return,
             Ok(bytes) => bytes_in.add(bytes as u64),
         }
+        failover.note_queued();
     }
     std::future::pending().await
 }

@@ -17,13 +17,13 @@ const APAC: u16 = 200 + NA;
 
 const LIMITER: &str = r#"EVAL "local n = redis.call('incr', KEYS[1]) redis.call('expire', KEYS[1], 600) return n" 1"#;
 
-/// Three regions that no test fails over. Database 1 has `ack = geo`, and database 2 stores values compressed.
+/// Three regions that no test fails over. Database 1 has `ack = geo`, and database 2 has compression and `logout_ack = local`.
 fn start() -> Cluster {
     let cluster =
         crate::spec("na,eu,apac", 1).delays(&[("na", "eu", 60), ("na", "apac", 60), ("eu", "apac", 60)]).dev();
     cluster.done(&["region", "policy", "--lease", "5m"]);
     cluster.done(&["namespace", "create", "geo", "--db", "1", "--ack", "geo"]);
-    cluster.done(&["namespace", "create", "packed", "--db", "2", "--compress", "true"]);
+    cluster.done(&["namespace", "create", "packed", "--db", "2", "--compress", "true", "--logout-ack", "local"]);
     for port in [NA, EU, APAC] {
         until("the region has all settings", || {
             let metrics = cluster.metrics(port + 1);
@@ -185,11 +185,13 @@ fn a_partition_undoes_no_logout_and_stops_no_move() {
         }
     }
     expect(cluster, NA, "SET lock 1 EX 60; SET saved 1 EX 3600; SELECT 1; MSET counter 1 idle 1", "+OK +OK +OK +OK");
+    expect(cluster, NA, "SELECT 2; SET session 1 EX 3600", "+OK +OK");
     expect(cluster, EU, "SET moved 1", "+OK");
     for link in ["na-eu", "na-apac"] {
         cluster.dev(&["wan", "cut", link]).done();
     }
     expect(cluster, NA, "EXPIRE lock 50; DEL lock; EXPIRE saved 3599; SET unreplicated 1", ":1 :1 :1 +OK");
+    expect(cluster, NA, "SELECT 2; DEL session", "+OK :1");
     scope(|scope| {
         for (number, (_, logout)) in logouts.iter().enumerate() {
             scope.spawn(move || {

@@ -114,3 +114,19 @@ fn an_erasure_reaches_the_conflict_log_other_areas_and_a_region_that_was_down() 
     until_complete(&world);
     assert_eq!(files_with(&world, ".", ERASED), "");
 }
+
+#[test]
+fn dropping_a_namespace_deletes_its_conflict_log_entries() {
+    let world = &crate::spec("na,eu", 1).dev();
+    world.done(&["namespace", "create", "shop", "--db", "1", "--consistency", "local"]);
+    until("eu has the namespace", || world.run_at(eu(0) + 1, &["namespace", "list"]).out.contains("shop"));
+    world.dev(&["wan", "cut", "na-eu"]).done();
+    for port in [na(0), eu(0)] {
+        assert_eq!(world.send(port, &format!("SELECT 1\r\nSET id {ERASED}{port}\r\n")).nth(1).as_deref(), Some("+OK"));
+    }
+    world.dev(&["wan", "heal"]).done();
+    let has_entry = || world.json(&["region", "conflicts"]).to_string().contains(ERASED);
+    until("the conflict is logged", has_entry);
+    world.done(&["namespace", "drop", "shop", "--yes"]);
+    until("the entry is gone", || !has_entry());
+}

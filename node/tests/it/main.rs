@@ -17,6 +17,7 @@ mod dashboard;
 mod dev;
 mod doctor;
 mod erasure;
+mod failover_wait;
 mod faults;
 mod geo;
 mod handover;

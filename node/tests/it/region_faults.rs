@@ -282,7 +282,7 @@ fn a_clear_is_not_confirmed_while_one_lost_region_could_take_over_from_another()
 }
 
 #[test]
-fn a_move_is_refused_while_a_region_that_could_take_over_is_down() {
+fn a_move_needs_its_destination_but_no_third_region() {
     let cluster = small().dev();
     cluster.done(&["region", "policy", "--failover", "operator"]);
     cluster.all(NA, 1, "SET s first EX 3600", "+OK");
@@ -290,13 +290,12 @@ fn a_move_is_refused_while_a_region_that_could_take_over_is_down() {
     cluster.dev(&["kill", "apac"]).done();
     // By then na has closed its streams to apac.
     until("apac is unreachable", || region(&cluster, "apac")["silent_ms"].as_u64() > Some(5_000));
-    let move_to_eu = || cluster.run_at(NA + 1, &["session", "move", "s", "--to", "eu"]);
-    let refused = move_to_eu();
-    assert!(refused.code != 0 && refused.err.contains("region apac is unreachable"), "{}", refused.err);
+    let move_to = |region| cluster.run_at(NA + 1, &["session", "move", "s", "--to", region]);
+    let refused = move_to("apac");
+    assert!(refused.code != 0 && refused.err.contains("apac"), "{}", refused.err);
     assert_eq!(cluster.answer_at(NA, "SET s second XX EX 3600"), "+OK", "the session is not frozen");
 
-    cluster.done_at(NA + 1, &["region", "failover", "apac", "--force"]);
-    until("the session moves", || move_to_eu().code == 0);
+    move_to("eu").done();
     assert_eq!(cluster.answer_at(EU, "GET s"), "second");
 }
 

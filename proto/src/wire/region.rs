@@ -10,7 +10,8 @@ use sojourn_core::{
     node_count::{Advice, Reason, Situation},
     placement::GroupName,
     policy::{
-        Abroad, AfterDestroy, ConcurrentSaves, Consistency, Envelope, FieldsFormat, Namespace, Policy, Reads, Stay,
+        Abroad, AfterDestroy, ConcurrentSaves, Consistency, Envelope, FieldsFormat, LogoutAck, Namespace, Policy,
+        Reads, Stay,
     },
     rebalancing::Rebalancing,
     region::{
@@ -131,7 +132,10 @@ wire_struct!(Policy {
     @11 stay,
     @11 abroad,
     @12 consistency,
+    @13 logout_ack,
 });
+
+wire_switch!(LogoutAck: Geo, Local);
 
 impl Wire for Consistency {
     fn put(&self, out: &mut Writer) {

@@ -24,6 +24,7 @@ const MESSAGES: &[&str] = &[
     // Other regions.
     "is needed for this request and is unreachable",
     "a move needs every region",
+    "this move needs its confirmation",
     "no primary that can accept writes",
     "no region is accepting new sessions",
     "check that the other regions are up",

@@ -19,6 +19,9 @@ const MOVE_COMMIT: Duration = Duration::from_millis(200);
 /// One shard election.
 const ELECTION: Duration = seconds(2);
 
+/// For how long writes are still sent to a region that has failed.
+const NOTICED: Duration = Duration::from_millis(1_300);
+
 /// The longest documented wait for the key leases of an unreachable region.
 const KEY_LEASES: Duration = Duration::from_millis(3_200);
 
@@ -48,16 +51,11 @@ struct Allowance {
 const ANYTHING: Allowance = Allowance { round_trips: 0, wait: seconds(3_600), error: true };
 
 pub fn judge<'a>(scenario: &Scenario, request: &'a Request) -> Option<Symptom<'a>> {
-    judge_with_extra(scenario, request, 0)
-}
-
-/// As [`judge`], with `extra` round trips allowed.
-pub fn judge_with_extra<'a>(scenario: &Scenario, request: &'a Request, extra: u32) -> Option<Symptom<'a>> {
     let (exposure, outage) = (request.exposure(scenario), scenario.outage_before(request.ended));
     let round_trip = round_trip(scenario, request);
     let allowed = outage.map(|outage| allowance(scenario, request, exposure, &outage)).unwrap_or_default();
     let work = LOCAL_WORK + if request.operation == Operation::Move { MOVE_COMMIT } else { Duration::ZERO };
-    let budget = work + round_trip * (request.round_trips(scenario) + allowed.round_trips + extra) + allowed.wait;
+    let budget = work + round_trip * (request.round_trips(scenario) + allowed.round_trips) + allowed.wait;
     if request.error.is_some() && !allowed.error || request.ended - request.first_in_line > budget {
         return Some(Symptom::Unserved(request, exposure));
     }
@@ -82,7 +80,11 @@ fn allowance(scenario: &Scenario, request: &Request, exposure: Exposure, outage:
         (Fault::DelayJump, _) => {
             Allowance { round_trips: request.may_use_replicas(scenario).into(), ..Allowance::default() }
         }
-        _ if exposure == Exposure::Unrelated => Allowance::default(),
+        // A new leader or primary recalls all read leases.
+        _ if exposure == Exposure::Unrelated => {
+            let is_leased = request.operation == Operation::RepeatedRead && scenario.consistency == Consistency::Strong;
+            Allowance { round_trips: is_leased.into(), ..Allowance::default() }
+        }
         (Fault::NodeKilled | Fault::NodeFrozen, _) if request.node == scenario.victim => ANYTHING,
         // A new leader recalls the key leases of its predecessor, also when leaders are rebalanced later.
         (Fault::NodeKilled | Fault::NodeFrozen, _) => {
@@ -121,14 +123,17 @@ fn of_lost_region(
         _ if is_failing_over && scenario.fault.is_partial() => ANYTHING,
         _ if is_failing_over => Allowance {
             round_trips: 1,
-            wait: if exposure == Exposure::Dependent {
+            // In `bounded`, lookups need all primaries.
+            wait: if exposure == Exposure::Dependent || scenario.consistency == Consistency::Bounded {
                 (failed_over - request.sent).max(KEY_LEASES)
             } else {
                 KEY_LEASES
             },
-            // In `bounded`, lookups fail until the failover.
             error: request.is_multiplexed
-                || exposure == Exposure::Coordinating && scenario.consistency == Consistency::Bounded,
+                || request.failed_with("no such key") && scenario.may_have_lost_writes(request.ended)
+                || exposure == Exposure::Dependent
+                    && request.sent < outage.start + NOTICED
+                    && request.may_be_in_doubt(scenario),
         },
         // The successor has inherited key leases, and a region that flaps keeps getting new ones.
         _ if request.sent < failed_over + KEY_LEASES || scenario.fault == Fault::Flapping => {

@@ -3,12 +3,10 @@
 //! Each is as narrow as its cause allows, so that it hides no other fault. The first that matches counts.
 
 use super::{
-    contract::judge_with_extra,
     finding::Symptom::{self, *},
-    request::{Exposure::*, Home, Operation, Request},
+    request::{Exposure::*, Operation},
     scenario::{Fault, Scenario, seconds},
 };
-use sojourn_core::policy::Consistency::Strong;
 use std::time::Duration;
 
 pub struct ExpectedFailure {
@@ -29,71 +27,30 @@ impl Context<'_> {
         self.scenario.outage_before(self.now).is_some_and(|outage| self.now <= outage.start + seconds(limit))
     }
 
-    fn has(&self, fault: Fault) -> bool {
-        self.scenario.fault == fault && self.now >= self.scenario.fault_at
-    }
-
-    fn loses_region(&self) -> bool {
-        self.scenario.fault.failover_within().is_some() && self.now >= self.scenario.fault_at
-    }
-
-    /// Whether `request` succeeded, at most so many round trips later than the contract allows.
-    fn is_late_by(&self, request: &Request, round_trips: u32) -> bool {
-        judge_with_extra(self.scenario, request, round_trips).is_none()
-    }
-
-    /// Whether a failover may still be in progress, or its successor waits for inherited key leases.
+    /// Whether a failover may still be in progress.
     fn is_failing_over(&self) -> bool {
-        self.scenario.fault.failover_within().is_some_and(|within| self.began_within(within.as_secs() + 4))
+        self.scenario.fault.failover_within().is_some_and(|within| self.began_within(within.as_secs()))
     }
 }
 
 pub const ALL: &[ExpectedFailure] = &[
-    // Nodes of its own region wait 2 s for it, also with requests that they forward for other regions.
+    // Other regions take several round trips to find and follow a new leader, also when leaders are rebalanced later.
     ExpectedFailure {
-        name: "frozen-node-is-waited-for",
+        name: "new-leaders-are-followed-late",
         fault: Fault::NodeFrozen,
         matches: |run, symptom| {
-            run.has(Fault::NodeFrozen)
-                && run.began_within(9)
-                && matches!(symptom, Unserved(_, Inside | Dependent | Coordinating))
-        },
-    },
-    // A new leader or primary makes the other regions give up their leases from all grantors.
-    ExpectedFailure {
-        name: "recall-ends-unrelated-read-leases",
-        fault: Fault::RegionKilled,
-        matches: |run, symptom| {
-            let Unserved(request, Unrelated) = symptom else { return false };
-            let is_remote = request.operation == Operation::RepeatedRead && run.scenario.consistency == Strong;
-            is_remote && run.scenario.outage_before(run.now).is_some() && run.is_late_by(request, 1)
-        },
-    },
-    // Streams notice a lost leader only by its silence.
-    ExpectedFailure {
-        name: "node-loss-fails-confirmations",
-        fault: Fault::NodeKilled,
-        matches: |run, symptom| {
-            let Unserved(request, Inside | Dependent) = symptom else { return false };
+            let Unserved(request, Inside | Dependent | Coordinating) = symptom else { return false };
             let needs_confirmation = run.scenario.is_ack_geo || request.operation == Operation::Logout;
-            let is_unconfirmed = request.failed_with("NOREPLICAS") || needs_confirmation && request.error.is_none();
-            is_unconfirmed && run.scenario.fault.is_of_one_node() && run.began_within(8)
+            needs_confirmation && run.scenario.fault.is_of_one_node() && run.began_within(10)
         },
     },
+    // Only a silent region makes a shared connection give up.
     ExpectedFailure {
-        name: "failover-logs-users-out",
-        fault: Fault::RegionKilled,
-        matches: |run, symptom| matches!(symptom, Unserved(_, Dependent)) && run.is_failing_over(),
-    },
-    ExpectedFailure {
-        name: "logins-suffer-during-failover",
-        fault: Fault::RegionKilled,
-        matches: |run, symptom| matches!(symptom, Unserved(_, Coordinating)) && run.is_failing_over(),
-    },
-    ExpectedFailure {
-        name: "shared-connection-stalls",
-        fault: Fault::RegionFrozen,
-        matches: |run, symptom| matches!(symptom, BlockedConnection) && (run.is_failing_over() || run.began_within(8)),
+        name: "stalled-region-blocks-shared-connections",
+        fault: Fault::StalledDisks,
+        matches: |run, symptom| {
+            matches!(symptom, BlockedConnection) && run.scenario.fault.is_partial() && run.is_failing_over()
+        },
     },
 ];
 

@@ -26,6 +26,8 @@ pub enum Operation {
     Logout,
     /// Takes or releases a lock that all regions compete for.
     Lock,
+    /// The same just after they have raced to create it.
+    NewLock,
     /// Runs a script on a key that other regions use too.
     Script,
     /// Moves a key, by itself or to the other key of an atomic command.
@@ -82,12 +84,16 @@ impl Request {
             Operation::RepeatedRead => 0,
             Operation::Write => forward + ack,
             Operation::SharedRead => forward + recall,
-            Operation::SharedWrite | Operation::Script => forward + recall + ack,
+            Operation::SharedWrite => forward + recall + ack,
+            // Scripts on one key take turns, which include their confirmation.
+            Operation::Script => forward + recall + 3 * ack,
             Operation::Lookup => lookup,
             Operation::Login => ack,
             Operation::Create => lookup + ack,
             Operation::Logout => (forward + ack).max(u32::from(scenario.consistency != Bounded)),
-            Operation::Lock => 2 + recall + ack,
+            Operation::Lock => 3 + recall + ack,
+            Operation::NewLock => 8 + ack,
+            Operation::Move if self.home == Home::Anywhere => 7 + 2 * ack,
             Operation::Move => lookup + 3 + forward + recall + 2 * ack,
         }
     }
@@ -112,6 +118,13 @@ impl Request {
         } else {
             Exposure::Coordinating
         }
+    }
+
+    /// Whether it writes keys that may have changed since this region last heard of them, or is replicated before its reply.
+    pub fn may_be_in_doubt(&self, scenario: &Scenario) -> bool {
+        use Operation::*;
+        matches!(self.operation, SharedWrite | Script | Lock | NewLock | Move)
+            || scenario.is_ack_geo && matches!(self.operation, Write | Logout)
     }
 
     /// Whether it failed with an error that contains `text`.

@@ -69,8 +69,7 @@ fn refused(state: &ControlState, to: &str, error: NotMoved) -> HttpError {
         NotMoved::Unavailable(Unavailable::HomeAway { region, .. }) => {
             let name =
                 state.regions.get(&RegionId(region)).map_or_else(|| region.to_string(), |known| known.name.clone());
-            let error =
-                format!("region {name} is unreachable, and a move needs every region that could serve the session");
+            let error = format!("region {name} is unreachable, and this move needs its confirmation");
             let mend = format!("try again when {name} is back, or after `sojourn region failover {name}`");
             HttpError::new(StatusCode::SERVICE_UNAVAILABLE, &error, &mend)
         }

@@ -3,6 +3,7 @@
 pub mod admit;
 pub mod asking;
 pub mod bulk;
+pub mod failover_wait;
 pub mod json;
 pub mod moving;
 pub mod pages;

@@ -87,6 +87,7 @@ impl ControlMember {
         let mut distances = self.distances.lock();
         distances.measured.entry(region).or_default().note(round_trip_ms);
         distances.told_ms.insert(region, longest_ms);
+        self.directory.note_round_trip(Duration::from_millis(distances.longest_here_ms()));
         Some(round_trip_ms)
     }
 

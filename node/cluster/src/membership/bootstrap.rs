@@ -1,4 +1,4 @@
-//! How the founders of a region enter it, and log the first entry of its system group.
+//! Bootstraps a region: its initial members (founders) log the first entry of its system group.
 //!
 //! A founder with an empty directory cannot tell whether the region is new or whether its own disk was lost. So it
 //! asks the other founders. If one of them knows the region, the node is admitted only if the region has never seen

@@ -1,5 +1,5 @@
 //! How a node joins a region that exists, and what else nodes ask of a region of which they are no members. Founders begin in
-//! `founding`.
+//! `bootstrap`.
 
 use super::{Membership, identity::NodeIdentity};
 use crate::{

@@ -12,7 +12,6 @@ use sojourn_consensus::{
 };
 use sojourn_core::{
     Command, Key, Op, Outcome, Record,
-    policy::Consistency,
     request_routing::{Confirmation, may_log_out},
 };
 use sojourn_storage::env::millis;
@@ -129,6 +128,10 @@ impl LeaderView<'_> {
         Ok(())
     }
 
+    pub(super) fn confirms_logouts(&self, key: &Key) -> bool {
+        self.region.namespaces.get(&key.namespace()).is_some_and(|namespace| namespace.policy.confirms_logouts())
+    }
+
     /// Without automatic failover, a region has to keep serving while it is partitioned.
     fn is_leased(&self) -> bool {
         self.router.world.borrow().as_ref().is_some_and(|world| world.is_leased(self.router.here))
@@ -136,7 +139,7 @@ impl LeaderView<'_> {
 
     /// Any one of the regions that could take a session over; `None` if its logout is not confirmed.
     fn successors(&self, key: &Key, record: &Record) -> Option<RequiredAcks> {
-        (self.consistency(key) != Consistency::Bounded && self.is_leased()).then_some(())?;
+        (self.confirms_logouts(key) && self.is_leased()).then_some(())?;
         let regions =
             self.router.world.borrow().as_ref()?.move_witnesses(self.router.here, record.home, key.namespace());
         (!regions.is_empty()).then(|| RequiredAcks::some_of(1, regions, [key.slot()].into()))

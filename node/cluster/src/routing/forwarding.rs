@@ -5,9 +5,7 @@
 use super::{LeaderView, not_proposed, waits::WaitReason};
 use crate::{rpc::request_age::RequestAge, shards::geo_acks::WAIT_MAX};
 use sojourn_consensus::shard::WriteError;
-use sojourn_core::{
-    Bug, Command, Key, Op, Outcome, RegionId, Token, policy::Consistency, request_routing::may_log_out,
-};
+use sojourn_core::{Bug, Command, Key, Op, Outcome, RegionId, Token, request_routing::may_log_out};
 use std::{collections::BTreeSet, pin::pin};
 use tokio::time::{Instant, timeout_at};
 
@@ -80,7 +78,7 @@ fn logout_probes(view: &LeaderView<'_>, primary: RegionId, commands: &[Command])
             }
         });
     }
-    keys.retain(|key| view.consistency(key) != Consistency::Bounded);
+    keys.retain(|key| view.confirms_logouts(key));
     keys.retain(|key| world.move_witnesses(primary, primary, key.namespace()).contains(&view.router.here));
     keys.into_iter().map(|key| Command::internal(key.clone(), Op::LogoutVersion)).collect()
 }

@@ -167,7 +167,7 @@ fn refusals(view: &LeaderView<'_>, commands: &[Command], needs: &BTreeMap<Key, N
     {
         return Some(vec![Outcome::Refused(Refusal::Exists)]);
     }
-    // If the key arrived before the entry was applied, the write would count but could not be acknowledged.
+    // The log is spared an entry that would only be refused.
     view.state(|state| {
         let refuse = |command: &Command| match state.elsewhere(&command.key, &command.op) {
             _ if command.op == Op::LogoutVersion => Some(Outcome::Nothing),

@@ -73,6 +73,8 @@ impl<'a> Writes<'a> {
                 self.write(&view, step, region).await?
             }
             WriteStep::LookUp(_) => {
+                // A leader without a quorum would take leases that it cannot give up.
+                self.router.still_answers(self.held, &[]).await?;
                 let found = look_up(&view, &self.commands[self.next..], &self.findings).await?;
                 self.findings.locations.extend(found);
             }

@@ -46,6 +46,7 @@ pub struct RegionDirectory {
     neighbours: Mutex<BTreeMap<RegionId, Neighbour>>,
     roster: Arc<RemoteRoster>,
     pub(crate) silent_nodes: Arc<SilentNodes>,
+    round_trip: Mutex<Duration>,
     known: Mutex<BTreeMap<RegionId, Arc<RegionLocation>>>,
     /// All regions in the form that the choice of a home region needs.
     regions: Mutex<Arc<[Region]>>,
@@ -69,6 +70,7 @@ impl RegionDirectory {
             neighbours: neighbours.into(),
             roster,
             silent_nodes,
+            round_trip: Mutex::default(),
             known,
             regions,
             heard,
@@ -143,6 +145,15 @@ impl RegionDirectory {
     /// For how long this node has asked a region in vain. A time in which it did not ask says nothing about that region.
     pub(crate) fn unanswered_for(&self, region: RegionId) -> Duration {
         self.unanswered.lock().get(&region).map_or(Duration::ZERO, Instant::elapsed)
+    }
+
+    /// The usual round trip to the farthest region.
+    pub(crate) fn round_trip(&self) -> Duration {
+        *self.round_trip.lock()
+    }
+
+    pub(crate) fn note_round_trip(&self, round_trip: Duration) {
+        *self.round_trip.lock() = round_trip;
     }
 
     /// The number of the node that votes for a region in the control group, if the region has named one.

@@ -4,7 +4,7 @@
 
 use parking_lot::Mutex;
 use sojourn_consensus::peers::RemoteRoster;
-use sojourn_core::NodeId;
+use sojourn_core::{NodeId, RegionId};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -37,6 +37,24 @@ impl SilentNodes {
 
     pub fn is_silent(&self, node: NodeId) -> bool {
         self.0.lock().silent.contains(&node)
+    }
+
+    /// For how much longer than the last region to be heard all nodes of this one have been silent. A node that is cut off itself
+    /// so takes nobody else for lost.
+    pub fn silence_of(&self, region: RegionId) -> Duration {
+        let contacts = self.0.lock();
+        let own = contacts
+            .heard
+            .iter()
+            .filter(|(node, _)| RemoteRoster::region_of(**node) == Some(region))
+            .map(|(_, heard)| heard)
+            .max();
+        own.zip(contacts.heard.values().max()).map_or(Duration::ZERO, |(own, last)| *last - *own)
+    }
+
+    /// Whether any other region has been heard lately.
+    pub fn hears_any(&self) -> bool {
+        self.0.lock().heard.values().any(|heard| heard.elapsed() < SILENCE_MAX)
     }
 
     /// Completes when a node that should answer has sent nothing at all, while its region has.

@@ -95,9 +95,16 @@ pub enum Claim {
     Leased {
         /// The home regions of the sessions for which the shard acted, with their epochs.
         acting: Vec<(RegionId, u32)>,
-        /// A home region for which the shard did not act.
-        other: Option<RegionId>,
+        /// A home region for which the shard did not act, and the roles that it had.
+        other: Option<(RegionId, Roles)>,
     },
+}
+
+/// The home regions for which a shard acts, and the highest epoch that it has promised.
+type Roles = (BTreeMap<RegionId, u32>, Option<u32>);
+
+fn roles(state: &State) -> Roles {
+    (state.acts(), state.rights().values().map(|right| right.epoch).max())
 }
 
 impl Claim {
@@ -109,15 +116,6 @@ impl Claim {
             Self::Leased { acting, .. } => {
                 acting.iter().find(|(home, epoch)| !leases.is_valid(*home, *epoch)).map(|(home, _)| *home)
             }
-        }
-    }
-
-    /// The same for writes. If the shard did not act for one of the home regions, it may have started to only since,
-    /// so the result may not be returned.
-    fn lapsed_or_other(&self, leases: &Leases) -> Option<RegionId> {
-        match self {
-            Self::Leased { other: Some(other), .. } => Some(*other),
-            Self::Leased { .. } | Self::Doubtful(_) | Self::Free => self.lapsed(leases),
         }
     }
 }
@@ -159,7 +157,7 @@ impl Sessions {
         acting.sort_unstable();
         acting.dedup();
         match acting.first() {
-            _any if is_leased => Claim::Leased { acting, other },
+            _any if is_leased => Claim::Leased { acting, other: other.map(|other| (other, roles(&state))) },
             Some((home, _)) => Claim::Doubtful(*home),
             None => Claim::Free,
         }
@@ -191,9 +189,17 @@ impl Sessions {
         outcomes: Vec<Outcome>,
     ) -> Result<Vec<Outcome>, WriteError> {
         if !are_elsewhere(&outcomes) {
-            self.upheld(leases, claim, claim.lapsed_or_other(leases))?;
+            self.upheld(leases, claim, self.unclaimed(leases, claim).or_else(|| claim.lapsed(leases)))?;
         }
         Ok(outcomes)
+    }
+
+    /// A home region for which the shard may have started to act since a write's claim. If its roles are unchanged, then a key has only
+    /// moved meanwhile, and whatever was written is covered by the leases for those roles.
+    fn unclaimed(&self, leases: &Leases, claim: &Claim) -> Option<RegionId> {
+        let Claim::Leased { other: Some((other, before)), .. } = claim else { return None };
+        let is_covered = !before.0.is_empty() && self.audit(roles) == *before && self.holds_leases(leases);
+        (!is_covered).then_some(*other)
     }
 
     fn upheld(&self, leases: &Leases, claim: &Claim, lapsed: Option<RegionId>) -> Result<(), WriteError> {

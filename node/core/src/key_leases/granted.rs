@@ -1,7 +1,11 @@
 //! The grantor's side: which leases other regions may hold, and which must be recalled before an answer.
 
 use super::{Intent, KEYS_MAX, KeyLeases, LEASE_MS};
-use crate::{Bug, Key, RegionId, Token, lease::assumed_ms};
+use crate::{
+    Bug, Key, RegionId, Token,
+    control::{ControlState, Phase},
+    lease::assumed_ms,
+};
 use std::collections::BTreeSet;
 
 /// How long after its end an absence lease is remembered. Its holder may have created the key at the last moment, and a fresh
@@ -107,6 +111,18 @@ impl KeyLeases {
         open.flat_map(|Inherited { regions, until_ms, serial, .. }| {
             regions.iter().map(|region| Recall { region: *region, key: None, until_ms: *until_ms, serial: *serial })
         })
+    }
+
+    /// A home region that was its own last primary has no leases on its sessions, so its successor need not wait for it.
+    pub fn exempt_former_primaries(&mut self, world: &ControlState) {
+        for inherited in &mut self.inherited {
+            let Some(home) = inherited.home.and_then(|home| world.regions.get(&home)) else { continue };
+            let is_current = self.homes.get(&home.id).is_some_and(|(epoch, _)| *epoch == home.epoch);
+            let was_alone = home.lost_successors.is_empty() && home.cut.keys().all(|(primary, _)| *primary == home.id);
+            if is_current && was_alone && matches!(home.phase, Phase::Open(_)) {
+                inherited.regions.remove(&home.id);
+            }
+        }
     }
 
     /// Treats all read leases as outdated, after a change of more sessions than are worth recalling one by one.

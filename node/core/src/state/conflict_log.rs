@@ -1,4 +1,4 @@
-//! The journal of conflicts: both values of a session that two regions wrote without knowing of each other.
+//! The conflict log: both values of a session that two regions wrote without knowing of each other.
 //!
 //! An entry is itself a session, in a reserved namespace, in the same slot and with the same home region as the
 //! session that it is about. So it is equally durable, is replicated to other regions, can be listed in pages, moves

@@ -2,15 +2,15 @@
 //!
 //! 1. The primary *freezes* the session: it writes a version that names the destination and keeps the old home region.
 //!    No region serves a frozen session.
-//! 2. The shard's leader *announces* the frozen version, and waits until every region that could take over the old home
-//!    region has logged it: see [`crate::control::ControlState::move_witnesses`]. Then it *commits* the move. The
+//! 2. The shard's leader *announces* the frozen version, and waits until enough regions have logged it that
+//!    any successor would get it: see [`crate::request_routing::MoveQuorum`]. Then it *commits* the move. The
 //!    destination serves the session once that record has reached it.
 //!
 //! So whichever region takes over has the frozen version if the move may have been committed, and does the second phase
 //! again. The committed record follows from the frozen one alone, so it does not matter who commits, or how often. A
 //! move is never aborted: a successor cannot know that it was not committed.
 //!
-//! A region that has been failed over is no witness. It may return and take over before it has heard of the move. So a
+//! After a forced failover, or in an area that is no majority, a successor may not have heard of the move. So a
 //! committed record is still reconciled like any other write for the old home region, which the shard notes in `given`.
 
 use super::{Conflict, Edition, Effect, Event, State, apply_context::ApplyContext, conflict_log::Side};

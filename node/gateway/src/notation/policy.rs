@@ -79,6 +79,7 @@ mod tests {
             ("redact", "password,creditCard"),
             ("foreign_ids", "false"),
             ("ack", "geo"),
+            ("logout_ack", "local"),
             ("consistency", "local"),
             ("reads", "home"),
             ("wait_fresh", "20ms"),

@@ -1,7 +1,7 @@
 //! The table of all settings of a namespace. Flags, help texts, JSON and tables are generated from it.
 
 use super::{Setting, parse_duration, parse_size, show_duration, show_size};
-use sojourn_core::policy::{Abroad, AfterDestroy, ConcurrentSaves, Consistency, FieldsFormat, Reads, Stay};
+use sojourn_core::policy::{Abroad, AfterDestroy, ConcurrentSaves, Consistency, FieldsFormat, LogoutAck, Reads, Stay};
 use std::collections::BTreeMap;
 
 const DURATION: &str = "a duration such as 30m or 14d";
@@ -14,6 +14,7 @@ const AFTER_DESTROY: [(&str, AfterDestroy); 2] = [("create", AfterDestroy::Creat
 const CONSISTENCY: [(&str, Consistency); 3] =
     [("strong", Consistency::Strong), ("bounded", Consistency::Bounded), ("local", Consistency::Local)];
 const FIELDS: [(&str, FieldsFormat); 2] = [("opaque", FieldsFormat::Opaque), ("json", FieldsFormat::Json)];
+const LOGOUT_ACK: [(&str, LogoutAck); 2] = [("geo", LogoutAck::Geo), ("local", LogoutAck::Local)];
 const READS: [(&str, Reads); 2] = [("anywhere", Reads::Anywhere), ("home", Reads::Home)];
 const SAVES: [(&str, ConcurrentSaves); 2] = [("last", ConcurrentSaves::LastWins), ("merge", ConcurrentSaves::Merge)];
 const STAY: [(&str, Stay); 2] = [("anywhere", Stay::Anywhere), ("area", Stay::Area)];
@@ -196,6 +197,14 @@ pub const SETTINGS: &[Setting] = &[
             };
             put(&mut policy.ack_regions, regions)
         },
+    },
+    Setting {
+        name: "logout_ack",
+        value: "geo|local",
+        help: "Whether a logout waits for another region, so that no failover undoes it (geo), or not (local). No effect with consistency bounded",
+        form: "geo or local",
+        show: |policy| word(&LOGOUT_ACK, policy.logout_ack),
+        set: |policy, text| put(&mut policy.logout_ack, meaning(&LOGOUT_ACK, text)),
     },
     Setting {
         name: "consistency",

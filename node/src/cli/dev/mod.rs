@@ -43,7 +43,7 @@ pub struct DevArgs {
     #[arg(long, value_name = "NAMES", default_value = "na,eu,apac", value_delimiter = ',')]
     regions: Vec<String>,
 
-    /// One-way latency between regions, such as na-eu=80ms,na-apac=150ms,eu-apac=120ms
+    /// One-way latency between regions: 80ms for all links, or pairs such as na-eu=80ms,na-apac=150ms,eu-apac=120ms
     #[arg(long, value_name = "PAIRS", value_delimiter = ',')]
     wan_delay: Vec<PairDelay>,
 

@@ -36,10 +36,10 @@ impl std::fmt::Display for PairName {
     }
 }
 
-/// The value of `--wan-delay` for a pair of regions: `na-eu=80ms`, in each direction.
+/// The value of `--wan-delay` in each direction: `na-eu=80ms` for a pair of regions, or `80ms` for all others.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PairDelay {
-    pair: PairName,
+    pair: Option<PairName>,
     delay_ms: u64,
 }
 
@@ -47,8 +47,13 @@ impl FromStr for PairDelay {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (pair, delay) = text.split_once('=').ok_or("expected two regions and a delay, such as na-eu=80ms")?;
-        Ok(Self { pair: pair.parse()?, delay_ms: duration(delay)? })
+        if let Ok(delay_ms) = duration(text) {
+            return Ok(Self { pair: None, delay_ms });
+        }
+        let (pair, delay) = text
+            .split_once('=')
+            .ok_or("expected two regions and a delay, such as na-eu=80ms, or 80ms for all links")?;
+        Ok(Self { pair: Some(pair.parse()?), delay_ms: duration(delay)? })
     }
 }
 
@@ -174,7 +179,9 @@ pub fn links(lines: &[LinkLine]) -> String {
 pub fn check(delays: &[PairDelay], regions: &[String]) -> anyhow::Result<()> {
     let wan = Wan::new(regions.to_vec());
     let mut known: Vec<Pair> = Vec::new();
-    for PairDelay { pair, .. } in delays {
+    let for_all = delays.iter().filter(|delay| delay.pair.is_none()).count();
+    ensure!(for_all <= 1, "--wan-delay has two delays for all links: name the regions of one, as in na-eu=80ms");
+    for pair in delays.iter().filter_map(|delay| delay.pair.as_ref()) {
         let found = wan.pair(&pair.from, &pair.to).with_context(|| format!("--wan-delay {pair}=..."))?;
         ensure!(!known.contains(&found), "--wan-delay lists {pair} twice: one entry sets the delay in both directions");
         known.extend([found, found.back()]);
@@ -191,9 +198,11 @@ pub async fn open(plan: &Plan, delays: &[PairDelay]) -> anyhow::Result<Option<Wa
         return Ok(None);
     }
     let wan = Wan::new(plan.regions.iter().map(|region| region.name.clone()).collect());
+    let mut delays = Vec::from_iter(delays);
+    delays.sort_by_key(|delay| delay.pair.is_some());
     for PairDelay { pair, delay_ms } in delays {
-        let pair = wan.pair(&pair.from, &pair.to)?;
-        for way in [pair, pair.back()] {
+        let pair = pair.as_ref().map(|pair| wan.pair(&pair.from, &pair.to)).transpose()?;
+        for way in pair.map_or_else(|| wan.pairs(), |pair| vec![pair, pair.back()]) {
             wan.change(way, |link| link.delay = Duration::from_millis(*delay_ms));
         }
     }
@@ -281,7 +290,8 @@ mod tests {
 
     #[test]
     fn delays_are_read_and_checked_before_anything_is_started() {
-        let delay = PairDelay { pair: pair("na-eu"), delay_ms: 80 };
+        assert_eq!("80ms".parse(), Ok(PairDelay { pair: None, delay_ms: 80 }));
+        let delay = PairDelay { pair: Some(pair("na-eu")), delay_ms: 80 };
         assert_eq!("na-eu=80ms".parse(), Ok(delay.clone()));
         for text in ["na-eu", "naeu=80ms", "-eu=80ms", "na-eu=80"] {
             assert!(text.parse::<PairDelay>().is_err(), "{text}");

@@ -3,9 +3,9 @@
 use super::{follow_all, metric};
 use sojourn_test_kit::{
     cluster::{Cluster, eu, na},
-    until, until_found,
+    until, until_found, wait_until,
 };
-use std::fs;
+use std::{fs, time::Duration};
 
 const LIMIT_BYTES: u64 = 192 << 20;
 
@@ -96,4 +96,22 @@ fn a_full_region_replicates_only_logouts_and_catches_up_later() {
     drop(small);
     let _large = world.regions()[0].join(1, &[]).expect("started");
     until_found("the login has arrived", held_in_na, |held| held.contains("new"));
+}
+
+#[test]
+#[ignore = "writes 300 MB: run by .ci/full"]
+fn large_sessions_go_to_disk_and_logins_resume_soon_after_a_prune() {
+    let world = crate::spec("na", 1).set("limits.total_memory_bytes_max", "256MiB").dev();
+    let is_stored = |batch: usize, count: usize, bytes: usize| {
+        let value = "v".repeat(bytes);
+        let requests =
+            String::from_iter((0..count).map(|number| format!("SET sess:{batch}:{number} {value} EX 3600\r\n")));
+        world.send(na(0), &requests).take(count).filter(|answer| answer == "+OK").count() == count
+    };
+    assert_eq!((0..750).find(|batch| !is_stored(*batch, 20, 20_000)), None, "a batch of large sessions was refused");
+    assert!((750..3_000).any(|batch| !is_stored(batch, 500, 150)));
+    world.done(&["session", "prune", "--begun-within", "1h", "--yes"]);
+    wait_until("logins resume", Duration::from_secs(10), || world.redis_at(na(0), "SET sess:new 1") == "+OK")
+        .expect("in time");
+    assert!(peak_bytes(&world) < 256 << 20, "{} bytes", peak_bytes(&world));
 }

@@ -163,12 +163,15 @@ fn a_file_that_makes_the_engine_panic_leads_to_a_rebuild() {
     assert_eq!(world.answer_at(na(0), "SET sess:1 kept"), "+OK");
     terminate(&world, 0);
     // The engine asserts that the number of levels, which is the first 7 in its manifests, has not changed.
-    let files = fs::read_dir(world.data_dir.join("na-0/engine/keyspaces/0")).expect("a directory").flatten();
-    for manifest in files.filter(|file| file.file_name().to_string_lossy().starts_with('v')) {
-        let mut bytes = fs::read(manifest.path()).expect("read");
-        *bytes.iter_mut().find(|byte| **byte == 7).expect("the number of levels") = 6;
-        fs::write(manifest.path(), bytes).expect("written");
-    }
+    let current = world.data_dir.join("na-0/engine/keyspaces/0/current");
+    let mut pointer = fs::read(&current).expect("read");
+    let manifest =
+        current.with_file_name(format!("v{}", u64::from_le_bytes(*pointer.first_chunk().expect("a number"))));
+    let mut bytes = fs::read(&manifest).expect("read");
+    *bytes.iter_mut().find(|byte| **byte == 7).expect("the number of levels") = 6;
+    // With a wrong checksum, the engine would not be opened.
+    pointer[8..24].copy_from_slice(&xxhash_rust::xxh3::xxh3_128(&bytes).to_le_bytes());
+    fs::write(manifest, bytes).and_then(|()| fs::write(current, pointer)).expect("written");
     world.dev(&["start", "na-0"]).done();
     until("it is rebuilt", || metric(&world, 0, "last_rebuild_timestamp_seconds") > Some(0.0));
     let log = fs::read_to_string(world.data_dir.join("na-0.log")).expect("a log");

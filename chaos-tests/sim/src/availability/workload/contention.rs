@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use sojourn_core::policy::Consistency;
 use std::{collections::BTreeSet, sync::Arc};
 
-const LIMITER: &str = "local hits = redis.call('incrby', KEYS[1], 1) redis.call('expire', KEYS[1], 600) return hits";
+const LIMITER: &str = "local hits = redis.call('incrby', KEYS[1], 1) redis.call('expire', KEYS[1], 3600) return hits";
 
 /// Two clients in each region compete for three locks.
 pub async fn locks(run: Arc<Run>) {
@@ -26,7 +26,8 @@ async fn lock_client(run: &Arc<Run>, region: usize, held: &Mutex<BTreeSet<String
     while run.pause(0..400).await {
         // After an error a lock may stay taken, so the names change now and then.
         let lock = format!("lock:{}:{}", run.now().as_secs() / 15, run.random(0..3));
-        let reply = connection.send(Operation::Lock, Home::Anywhere, &format!("SET {lock} 1 NX EX 60")).await;
+        let operation = if run.now().as_secs() % 15 < 4 { Operation::NewLock } else { Operation::Lock };
+        let reply = connection.send(operation, Home::Anywhere, &format!("SET {lock} 1 NX EX 60")).await;
         if reply.is_none_or(|reply| reply != ["OK"]) {
             continue;
         }
@@ -37,7 +38,7 @@ async fn lock_client(run: &Arc<Run>, region: usize, held: &Mutex<BTreeSet<String
         }
         run.pause(0..100).await;
         held.lock().remove(&lock);
-        connection.send(Operation::Lock, Home::Anywhere, &format!("DEL {lock}")).await;
+        connection.send(operation, Home::Anywhere, &format!("DEL {lock}")).await;
     }
 }
 

@@ -74,7 +74,7 @@ pub async fn pipelined_renames(run: Arc<Run>) {
 pub async fn unlocks(run: Arc<Run>) {
     let region = run.random(0..REGIONS.len());
     let (here, there) = (Home::In(region), Home::In(next(region, 1)));
-    let [first, second] = [(); 2].map(|()| Connection::new(&run, region));
+    let (first, second) = (Connection::multiplexed(&run, region), Connection::new(&run, region));
     create(&run, next(region, 1), "guarded").await;
     while run.pause(500..2_000).await {
         let turn = run.now().as_millis() as i64;

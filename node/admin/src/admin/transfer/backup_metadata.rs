@@ -8,7 +8,7 @@ use crate::{
 use axum::Json;
 use sojourn_core::{
     Answer, Query,
-    policy::{Consistency, Stay},
+    policy::{Consistency, LogoutAck, Stay},
     query::RevocationsOf,
     residency::is_pseudonym,
     state::UserRevocation,
@@ -29,6 +29,9 @@ pub async fn head(node: Node) -> Json<BackupHead> {
         if known.policy.consistency == Consistency::default() {
             // Earlier versions would refuse this too.
             settings.remove("consistency");
+        }
+        if known.policy.logout_ack == LogoutAck::default() {
+            settings.remove("logout_ack");
         }
         let password_hash = Some(known.policy.password_hash.clone()).filter(|hash| !hash.is_empty());
         Create { namespace, settings, password_hash }

@@ -120,7 +120,7 @@ pub(crate) struct Eraser {
 impl Eraser {
     /// Starts them. There is a `collector` if there are other regions.
     pub fn start(self, controllers: &ControllerGroup, collector: Option<TombstoneCollector>) {
-        controllers.spawn(records::RecordErasure(self.clone()));
+        controllers.spawn(records::RecordErasure { eraser: self.clone(), dropped: 0 });
         controllers.spawn(files::FileErasure::new(self, collector));
     }
 

@@ -1,4 +1,4 @@
-//! Deletes the conflict log entries of erased users, and checks that their sessions are gone.
+//! Deletes the conflict log entries of erased users and dropped namespaces, and checks that those users' sessions are gone.
 
 use super::{Eraser, shard_erasures};
 use crate::{
@@ -24,7 +24,11 @@ const RETRY_AFTER: Duration = Duration::from_secs(3);
 const PAGE: u64 = 32;
 
 /// The controller of [`ErasureStage::Records`].
-pub(super) struct RecordErasure(pub Eraser);
+pub(super) struct RecordErasure {
+    pub eraser: Eraser,
+    /// How many dropped namespaces the last pass has covered.
+    pub dropped: usize,
+}
 
 impl Controller for RecordErasure {
     const NAME: &'static str = "record_erasure";
@@ -34,12 +38,18 @@ impl Controller for RecordErasure {
     }
 
     async fn step(&mut self) -> StepResult {
-        let (stage, host) = (ErasureStage::Records, &self.0.codec.store.host);
-        if let Some(pass) = self.0.due(stage).await? {
-            self.0.remove_records().await?;
+        let (stage, host) = (ErasureStage::Records, &self.eraser.codec.store.host);
+        if let Some(pass) = self.eraser.due(stage).await? {
+            self.eraser.remove_records().await?;
             if indexing_regions(host, &[host.here()], None).await.is_empty() {
-                self.0.metadata.change(RegionCommand::RecordErasure { stage, pass }).await?;
+                self.eraser.metadata.change(RegionCommand::RecordErasure { stage, pass }).await?;
             }
+        }
+        // Nobody could erase a user from them any more.
+        let dropped = host.world().map_or(0, |world| world.dropped_namespaces.len());
+        if dropped > self.dropped {
+            self.eraser.remove_records().await?;
+            self.dropped = dropped;
         }
         Ok(Next::Scheduled)
     }
@@ -89,6 +99,9 @@ impl Eraser {
 
     async fn is_erased(&self, key: &Key, side: Side) -> Result<bool, Unavailable> {
         let store = &self.codec.store;
+        if store.host.world().is_some_and(|world| world.dropped_namespaces.contains(&key.namespace())) {
+            return Ok(true);
+        }
         if let Some(owner) = side.owner.filter(|owner| !owner.user.is_empty()) {
             let known = revocation_of(store, key.namespace(), &owner.user).await?;
             if known.erased_at > 0 && owner.revocation_epoch < known.epoch() {

@@ -4,6 +4,7 @@
 //! What few requests need is boxed. A future has room for all that it may wait for, and each request would allocate and copy that.
 
 pub(crate) mod backpressure;
+mod failover;
 pub(crate) mod leader_cache;
 pub(crate) mod leaders;
 mod parts;
@@ -58,6 +59,7 @@ pub(crate) struct ShardRouter {
     pub request_ids: Arc<RequestIds>,
     /// Limits the requests that this node has in flight in each shard.
     backpressure: Backpressure,
+    outages: failover::Outages,
     /// The shards' leaders, as other nodes reported them.
     pub leaders: LeaderCache,
     /// The last [`Topology`] that was handed out, and when it was made, on the boot clock.
@@ -66,8 +68,8 @@ pub(crate) struct ShardRouter {
 
 impl ShardRouter {
     pub fn new(host: Arc<Host>, propose: Arc<ShardLeader>, request_ids: Arc<RequestIds>, codec: Weak<Codec>) -> Self {
-        let (backpressure, leaders, topology) = Default::default();
-        Self { host, propose, codec, request_ids, backpressure, leaders, topology }
+        let (backpressure, outages, leaders, topology) = Default::default();
+        Self { host, propose, codec, request_ids, backpressure, outages, leaders, topology }
     }
 
     /// As [`Backend::write`](crate::backend::Backend::write). Writes of sessions that another region orders are forwarded
@@ -131,7 +133,11 @@ impl ShardRouter {
         commands: &[Command],
         age: &RequestAge,
     ) -> Results<Outcome> {
-        let mut written = one_each(self.write_served((shard, scope), commands, age).await, commands.len());
+        let written = match scope == ForwardScope::World && self.host.router.get().is_some() {
+            true => Box::pin(self.write_through_failover(shard, commands, age)).await,
+            false => self.write_served((shard, scope), commands, age).await,
+        };
+        let mut written = one_each(written, commands.len());
         for outcome in &mut written {
             *outcome = match outcome {
                 Ok(Outcome::Refused(Refusal::Abroad { region })) => Err(self.refused_abroad(*region)),
@@ -145,7 +151,11 @@ impl ShardRouter {
     }
 
     async fn read_batch(&self, shard: ShardId, queries: &[Query]) -> Results<Answer> {
-        let mut read = one_each(self.read_served(shard, queries).await, queries.len());
+        let read = match self.host.router.get() {
+            Some(_) => Box::pin(self.read_through_failover(shard, queries)).await,
+            None => self.read_served(shard, queries).await,
+        };
+        let mut read = one_each(read, queries.len());
         for answer in &mut read {
             if let Ok(Answer::Withheld(region)) = answer {
                 *answer = Err(self.refused_abroad(*region));

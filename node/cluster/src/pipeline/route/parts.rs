@@ -156,7 +156,10 @@ impl Request for Query {
             router.forward(local::READ_IMMEDIATE, (shard, lead), &(shard, vote, all.to_vec()), TRY_TIMEOUT_MAX).await
         };
         let is_final = |answer: &Answer| !matches!(answer, Answer::SlotMoved { .. } | Answer::Withheld(_));
-        let answers = router.retry_at_leader(shard, (None, 0), once).await?;
+        let answers = match router.retry_at_leader(shard, (None, 0), once).await {
+            Err(Unavailable::NotActing { .. }) => Vec::new(),
+            answers => answers?,
+        };
         Ok(answers.into_iter().map(|answer| answer.filter(is_final)).collect())
     }
 

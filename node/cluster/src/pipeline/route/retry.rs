@@ -10,7 +10,11 @@ use sojourn_consensus::{
     trace::{Reason, waiting},
 };
 use sojourn_core::ShardId;
-use tokio::time::Instant;
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout};
+
+/// How often a request that waits checks whether another leader has been elected.
+const LEADER_CHECK_EVERY: Duration = Duration::from_millis(100);
 
 impl ShardRouter {
     /// Tries the shard's leader, whichever node that is, until it answers. Gives up when no leader has answered
@@ -46,18 +50,30 @@ impl ShardRouter {
                     let patience = if lead.node == self.host.options.node { left() } else { left().min(TRY_TIMEOUT) };
                     let patience = patience.min(unspent);
                     let silent = async {
-                        pace.until_silent(number, Instant::now(), patience + grace).await;
+                        let sent = Instant::now();
+                        // Most requests end before this, and need one timer only.
+                        sleep(LEADER_CHECK_EVERY.min(patience)).await;
+                        while Box::pin(timeout(LEADER_CHECK_EVERY, pace.until_silent(number, sent, patience + grace)))
+                            .await
+                            .is_err()
+                        {
+                            let is_replaced = |now: KnownLeader| now.term > lead.term && now.node != lead.node;
+                            if lead.node != self.host.options.node && self.own_lead(shard).is_some_and(is_replaced) {
+                                return sent.elapsed().min(patience);
+                            }
+                        }
                         // The leader may be holding the request back.
                         if is_failing_back() {
-                            tokio::time::sleep(left()).await;
+                            sleep(left()).await;
                         }
+                        patience
                     };
                     tokio::select! {
                         biased;
                         tried = once(lead) => tried,
-                        () = silent => {
+                        waited = silent => {
                             self.leaders.refute(shard, lead);
-                            unspent -= patience;
+                            unspent -= waited;
                             if unspent.is_zero() {
                                 return Err(no_leader);
                             }
@@ -95,7 +111,7 @@ impl ShardRouter {
                 Err(WriteError::Overloaded) => {}
                 Err(WriteError::NotLeader | WriteError::Stopped) => doubt = true,
             }
-            waiting(reason, tokio::time::sleep(RETRY_PAUSE)).await;
+            waiting(reason, sleep(RETRY_PAUSE)).await;
         }
     }
 }

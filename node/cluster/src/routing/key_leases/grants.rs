@@ -65,6 +65,11 @@ impl SessionRouter {
         key: &Key,
         (to, intent): (RegionId, Intent),
     ) -> Result<LeaseReply, WriteError> {
+        if intent == Intent::Create {
+            // Only regions that race for a key ask this.
+            let mut contention = self.shard_leases(held).contention.lock();
+            [to, self.here].into_iter().for_each(|region| contention.note(key, region, self.leases.now_ms()));
+        }
         let leases_reads = self.consistency(key) == Consistency::Strong;
         self.with_leases(held, |table, state, now_ms| {
             if !state.serves(key.slot()) {

@@ -77,6 +77,7 @@ impl SessionRouter {
         Ok(sessions.audit(|state| {
             let now_ms = self.leases.now_ms();
             table.observe(Tenure { term, slots_changed: sessions.turned() }, state.rights(), now_ms);
+            world.iter().for_each(|world| table.exempt_former_primaries(world));
             work(&mut table, state, now_ms)
         }))
     }

@@ -1,0 +1,62 @@
+//! Lets the requests of a client's connection wait through a failover. Requests outside such a scope fail instead: their callers
+//! retry by themselves.
+
+use parking_lot::Mutex;
+use sojourn_core::{Key, Token};
+use std::{sync::Arc, time::Duration};
+use tokio::{task::futures::TaskLocalFuture, time::Instant};
+
+/// For how long a connection counts as shared, and for how long its requests fail at once after one was given up.
+const REMEMBERED_FOR: Duration = Duration::from_secs(10);
+
+tokio::task_local! {
+    static CURRENT: FailoverWait;
+}
+
+/// What the requests of one connection share.
+#[derive(Clone, Default)]
+pub struct FailoverWait(Arc<Mutex<History>>);
+
+#[derive(Default)]
+struct History {
+    queued: Option<Instant>,
+    gave_up: Option<Instant>,
+    last_write: Option<(Key, Token)>,
+}
+
+impl FailoverWait {
+    /// Runs `connection` so that its requests wait.
+    pub fn scope<F: Future>(&self, connection: F) -> TaskLocalFuture<Self, F> {
+        CURRENT.scope(self.clone(), connection)
+    }
+
+    /// Notes that a request has arrived while an earlier one was waiting. Replies are ordered, so a wait would stall other users.
+    pub fn note_queued(&self) {
+        self.0.lock().queued = Some(Instant::now());
+    }
+
+    pub(crate) fn current() -> Option<Self> {
+        CURRENT.try_with(Self::clone).ok()
+    }
+
+    pub(crate) fn is_shared(&self) -> bool {
+        self.0.lock().queued.is_some_and(|at| at.elapsed() < REMEMBERED_FOR)
+    }
+
+    pub(crate) fn note_gave_up(&self) {
+        self.0.lock().gave_up = Some(Instant::now());
+    }
+
+    pub(crate) fn has_given_up(&self) -> bool {
+        self.0.lock().gave_up.is_some_and(|at| at.elapsed() < REMEMBERED_FOR)
+    }
+
+    /// A reply can overtake the replication of its write.
+    pub(crate) fn note_written(&self, key: &Key, version: Token) {
+        self.0.lock().last_write = Some((key.clone(), version));
+    }
+
+    pub(crate) fn last_written(&self, key: &Key) -> Option<Token> {
+        self.0.lock().last_write.as_ref().filter(|(last, _)| last == key).map(|(_, version)| *version)
+    }
+}

@@ -1,0 +1,74 @@
+//! Decides whether a write that got no answer may be sent again.
+//!
+//! The same primary recognises its request id. A successor does not, so the write is repeated there only if none of its keys has a
+//! later version than before it was sent: then it is not among the writes that the successor has inherited.
+
+use super::waiter::Waiter;
+use crate::backend::Unavailable;
+use sojourn_core::{Answer, Key, Projection, Query, RegionId, Token, control::ControlState, key_leases::version_of};
+use std::sync::Arc;
+
+/// What this node knew before a write was first sent.
+pub(super) struct Baseline {
+    world: Option<Arc<ControlState>>,
+    /// The home region and version of each key.
+    keys: Vec<(Option<RegionId>, Option<Token>)>,
+}
+
+impl Baseline {
+    pub fn new(waiter: &Waiter<'_>) -> Self {
+        let known = |key: &&Key| {
+            let replica = waiter.replica(key);
+            let versions = replica.as_deref().map(version_of).into_iter().chain(waiter.connection.last_written(key));
+            (replica.map(|replica| replica.home), versions.reduce(Token::joined))
+        };
+        Self { world: waiter.route.host.world(), keys: waiter.keys.iter().map(known).collect() }
+    }
+
+    /// See the module's documentation.
+    pub async fn allows_retry(&mut self, waiter: &Waiter<'_>) -> Result<bool, Unavailable> {
+        let (Some(then), Some(now)) = (&self.world, waiter.route.host.world()) else { return Ok(false) };
+        if then.last_change_of_hands == now.last_change_of_hands {
+            return Ok(true);
+        }
+        let has_same_primary = |home: RegionId| {
+            let regions = then.regions.get(&home).zip(now.regions.get(&home));
+            regions.is_some_and(|(then, now)| then.epoch == now.epoch && then.handover().is_none())
+        };
+        for (key, (old_home, before)) in waiter.keys.iter().zip(&self.keys) {
+            let home = waiter.replica(key).map(|replica| replica.home);
+            if home.is_some_and(has_same_primary) && old_home.is_none_or(has_same_primary) {
+                continue;
+            }
+            let is_unchanged = match (current_version(waiter, key, home).await?, *before) {
+                (Some(current), Some(before)) => before.joined(current) == before,
+                (current, _) => current.is_none() && old_home.is_none(),
+            };
+            if !is_unchanged {
+                return Ok(false);
+            }
+        }
+        self.world = Some(now);
+        Ok(true)
+    }
+}
+
+/// Asks the primary itself, since a replica may lack what that has inherited.
+async fn current_version(waiter: &Waiter<'_>, key: &Key, home: Option<RegionId>) -> Result<Option<Token>, Unavailable> {
+    let (host, projection) = (&waiter.route.host, Projection::Summary);
+    let router = host.router.get().ok_or(Unavailable::Loading)?;
+    let no_primary = || Unavailable::not_acting(home.unwrap_or(router.here), host.world().as_deref());
+    let primary = home.map(|home| router.acting(home, key).ok_or_else(no_primary)).transpose()?;
+    let answer = match primary.filter(|primary| *primary != router.here) {
+        Some(primary) => Some(router.regions.read(primary, key.clone(), projection).await?),
+        None => waiter
+            .route
+            .read_served(waiter.shard, &[Query::GetSince { key: key.clone(), projection, token: None }])
+            .await?
+            .pop(),
+    };
+    match answer {
+        Some(Answer::Seen { token, .. }) => Ok(token),
+        _ => Err(no_primary()),
+    }
+}

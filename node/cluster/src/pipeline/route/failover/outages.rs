@@ -1,0 +1,62 @@
+//! Which home regions cannot be served at the moment, but probably soon. Nobody waits for an outage that needs an operator.
+
+use crate::rpc::directory::RegionDirectory;
+use parking_lot::Mutex;
+use sojourn_core::{
+    RegionId,
+    control::{ControlState, Region},
+    lease::renewal_ms,
+};
+use std::time::Duration;
+use tokio::{sync::Semaphore, time::Instant};
+
+/// The most requests that wait on one node.
+const WAITING_MAX: usize = 4_096;
+
+/// How late a region's heartbeat may be before the region counts as silent.
+const LATE_MAX: Duration = Duration::from_millis(400);
+
+/// After this long, a failover that is due or has begun counts as stuck.
+const FAILOVER_MAX: Duration = Duration::from_secs(10);
+
+/// How long it may take until all shards and regions act on a completed failover.
+const SETTLED_AFTER: Duration = Duration::from_secs(2);
+
+pub(in crate::pipeline::route) struct Outages {
+    pub(super) waiting: Semaphore,
+    /// The last change of primaries, and when a request first saw it.
+    last_change: Mutex<Option<(u64, Instant)>>,
+}
+
+impl Default for Outages {
+    fn default() -> Self {
+        Self { waiting: Semaphore::new(WAITING_MAX), last_change: Mutex::default() }
+    }
+}
+
+impl Outages {
+    /// Whether a home region is being handed over, or its primary is silent and would be failed over.
+    pub(super) fn affect(&self, home: &Region, world: &ControlState, directory: &RegionDirectory) -> bool {
+        if home.handover().is_some() {
+            return !world.is_heirless(home) && self.changed_within(world, FAILOVER_MAX);
+        }
+        let lease_ms = world.failover.lease_ms;
+        let silent =
+            Duration::from_millis(renewal_ms(lease_ms)) + LATE_MAX..Duration::from_millis(lease_ms) + FAILOVER_MAX;
+        let is_lost = |primary: RegionId| {
+            silent.contains(&directory.silent_nodes.silence_of(primary)) && world.is_automatic(primary)
+        };
+        world.has_grantors() && home.holders().into_iter().any(is_lost)
+    }
+
+    /// Whether a failover has only just completed.
+    pub(super) fn are_settling(&self, world: &ControlState) -> bool {
+        world.last_change_of_hands > 0 && self.changed_within(world, SETTLED_AFTER)
+    }
+
+    fn changed_within(&self, world: &ControlState, time: Duration) -> bool {
+        let mut last = self.last_change.lock();
+        last.take_if(|(change, _)| *change != world.last_change_of_hands);
+        last.get_or_insert_with(|| (world.last_change_of_hands, Instant::now())).1.elapsed() < time
+    }
+}

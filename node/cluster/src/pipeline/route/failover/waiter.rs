@@ -1,0 +1,194 @@
+//! One request's wait: when an attempt is interrupted, when the next one is due, and when the request fails.
+
+use super::super::ShardRouter;
+use crate::{
+    backend::{Unavailable, failover_wait::FailoverWait},
+    rpc::directory::RegionDirectory,
+};
+use sojourn_core::{Key, Record, RegionId, ShardId};
+use std::{mem::replace, sync::Arc, time::Duration};
+use tokio::{
+    sync::SemaphorePermit,
+    time::{Instant, sleep},
+};
+
+/// How long a request waits: longer than a failover with the default lease.
+const WAIT_MAX: Duration = Duration::from_millis(6_500);
+
+const CHECK_EVERY: Duration = Duration::from_millis(40);
+
+/// How long a request may take beyond two round trips before an outage is blamed.
+const GRACE: Duration = Duration::from_millis(250);
+
+/// An attempt that began before a change of primaries ends after this long, before it would be sent again by itself.
+const OUTDATED_AFTER: Duration = Duration::from_millis(1_500);
+
+pub(super) struct Waiter<'a> {
+    pub route: &'a ShardRouter,
+    pub shard: ShardId,
+    pub keys: Vec<&'a Key>,
+    pub connection: FailoverWait,
+    directory: &'a RegionDirectory,
+    began: Instant,
+    permit: Option<SemaphorePermit<'a>>,
+    was_unconfirmed: bool,
+}
+
+impl<'a> Waiter<'a> {
+    /// `None` if the request does not wait for failovers.
+    pub fn new(route: &'a ShardRouter, shard: ShardId, keys: Vec<&'a Key>) -> Option<Self> {
+        let (connection, directory) = (FailoverWait::current()?, &route.host.router.get()?.regions.client()?.directory);
+        Some(Self {
+            route,
+            shard,
+            keys,
+            connection,
+            directory,
+            began: Instant::now(),
+            permit: None,
+            was_unconfirmed: false,
+        })
+    }
+
+    /// Repeats a read until it has an answer, or an error that no failover will end.
+    pub async fn retry<T, F: Future<Output = Result<T, Unavailable>>>(
+        &mut self,
+        read: impl Fn() -> F,
+    ) -> Result<T, Unavailable> {
+        loop {
+            match self.attempt(read()).await {
+                Ok(answer) => return Ok(answer),
+                Err(error) => self.recover_from(error).await?,
+            }
+        }
+    }
+
+    /// Runs an attempt, unless an outage makes it useless to wait for its end.
+    pub async fn attempt<T>(&self, attempt: impl Future<Output = Result<T, Unavailable>>) -> Result<T, Unavailable> {
+        let last_change = || self.route.host.world().map(|world| world.last_change_of_hands);
+        let (began, first_change) = (Instant::now(), last_change());
+        let interrupted = async {
+            let mut suspected = None;
+            loop {
+                sleep(CHECK_EVERY).await;
+                // The shard's leader holds a request through a failback, and knows whether it has been applied.
+                if self.route.host.router.get().is_some_and(|router| router.is_failing_back()) {
+                    continue;
+                }
+                if began.elapsed() >= OUTDATED_AFTER && last_change() != first_change {
+                    return self.any_outage().unwrap_or(self.route.host.here());
+                }
+                // A primary that steps down in order still answers.
+                let is_overdue = began.elapsed() > self.usual_time_max() || self.is_impatient();
+                let outage = is_overdue
+                    .then(|| self.own_outage())
+                    .flatten()
+                    .or_else(|| self.holds_up_others().then(|| self.any_outage()).flatten());
+                // After this node was paused, all regions but the first to be heard seem silent for a moment.
+                if let Some(home) = outage.filter(|_| suspected == outage || self.is_impatient()) {
+                    return home;
+                }
+                suspected = outage;
+            }
+        };
+        tokio::select! {
+            biased;
+            result = attempt => result,
+            home = interrupted => Err(self.error(home)),
+        }
+    }
+
+    /// Waits until another attempt may succeed, or returns the error.
+    pub async fn recover_from(&mut self, error: Unavailable) -> Result<(), Unavailable> {
+        // After an election, other regions take a few round trips to follow the new leader.
+        if matches!(error, Unavailable::NotCopied { .. })
+            && self.directory.silent_nodes.hears_any()
+            && !replace(&mut self.was_unconfirmed, true)
+        {
+            return self.until_served().await;
+        }
+        let is_settling = || self.route.host.world().is_some_and(|world| self.route.outages.are_settling(&world));
+        let is_of_region = matches!(error, Unavailable::HomeAway { .. } | Unavailable::NotActing { .. });
+        // A region that has just come back may not be reachable for the shard's leader yet.
+        if !is_of_region
+            || !(self.permit.is_some() || self.any_outage().is_some() || is_settling())
+            || !self.pause().await
+        {
+            return Err(error);
+        }
+        self.until_served().await
+    }
+
+    /// Waits while the keys are known to have no reachable primary.
+    pub async fn until_served(&mut self) -> Result<(), Unavailable> {
+        while let Some(home) = self.own_outage() {
+            if self.is_impatient() || !self.pause().await {
+                return Err(self.error(home));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns false if the request may not wait any longer.
+    async fn pause(&mut self) -> bool {
+        if self.holds_up_others() && self.any_outage().is_some() {
+            self.connection.note_gave_up();
+            return false;
+        }
+        self.permit = self.permit.take().or_else(|| self.route.outages.waiting.try_acquire().ok());
+        let may_wait = self.permit.is_some() && self.began.elapsed() < WAIT_MAX;
+        if may_wait {
+            sleep(CHECK_EVERY).await;
+        }
+        may_wait
+    }
+
+    fn usual_time_max(&self) -> Duration {
+        GRACE + 2 * self.directory.round_trip()
+    }
+
+    fn is_impatient(&self) -> bool {
+        self.connection.is_shared() && self.connection.has_given_up()
+    }
+
+    /// A failback takes only a few round trips, and fails nobody.
+    fn holds_up_others(&self) -> bool {
+        self.connection.is_shared()
+            && self.began.elapsed() > self.usual_time_max()
+            && !self.route.host.world().is_some_and(|world| world.is_failing_back())
+    }
+
+    /// A home region of the keys that has an outage, by this node's replica.
+    fn own_outage(&self) -> Option<RegionId> {
+        self.outage_among(self.keys.iter().filter_map(|key| Some(self.replica(key)?.home)))
+    }
+
+    pub fn any_outage(&self) -> Option<RegionId> {
+        self.outage_among(self.route.host.world()?.members().map(|region| region.id))
+    }
+
+    fn outage_among(&self, homes: impl Iterator<Item = RegionId>) -> Option<RegionId> {
+        let world = self.route.host.world()?;
+        let mut homes = homes.filter_map(|home| world.regions.get(&home));
+        homes.find(|home| self.route.outages.affect(home, &world, self.directory)).map(|home| home.id)
+    }
+
+    pub fn has_replica(&self) -> bool {
+        self.route.host.shards.get(self.shard).is_some()
+    }
+
+    pub fn replica(&self, key: &Key) -> Option<Arc<Record>> {
+        self.route.host.shards.get(self.shard)?.group.machine().record(key)
+    }
+
+    fn error(&self, home: RegionId) -> Unavailable {
+        let world = self.route.host.world();
+        let is_handed_over = world.as_ref().and_then(|world| world.regions.get(&home)?.handover()).is_some();
+        let error = if is_handed_over || home == self.route.host.here() {
+            Unavailable::not_acting
+        } else {
+            Unavailable::home_away
+        };
+        error(home, world.as_deref())
+    }
+}
