@@ -59,6 +59,8 @@ fn commands_on_keys_of_several_regions_behave_as_on_one_redis() {
         a_rename_is_not_overtaken,
         an_unlock_follows_the_write,
         transactions_are_seen_whole,
+        rival_transactions_agree_on_a_region,
+        earlier_writes_of_a_pipeline_hold_no_key_in_place,
         a_busy_limiter_counts_every_region,
         remote_scripts_reply_as_local_ones,
         an_extension_does_not_stretch_a_later_ttl,
@@ -82,6 +84,10 @@ fn an_unlock_follows_the_write(cluster: &Cluster) {
         while cluster.redis_at(EU, &format!("SET lock:{number} second NX EX 30")) == "$-1" {}
         expect(cluster, EU, &format!("GET data:{number}"), "new");
     }
+    expect(cluster, EU, "SADD holders me; EXPIRE holders 60; GET data:0", ":1 :1 new");
+    let _unread = cluster.send(EU, "SET data:0 last\r\nSREM holders me\r\n");
+    while cluster.redis_at(EU, "EXISTS holders") == ":1" {}
+    expect(cluster, EU, "GET data:0", "last");
 }
 
 fn transactions_are_seen_whole(cluster: &Cluster) {
@@ -99,6 +105,22 @@ fn transactions_are_seen_whole(cluster: &Cluster) {
             expect(cluster, EU, &format!("GET {b}"), "new");
         }
     }
+}
+
+fn rival_transactions_agree_on_a_region(cluster: &Cluster) {
+    expect(cluster, NA, "SET {v}a 0", "+OK");
+    expect(cluster, EU, "SET {v}b 0", "+OK");
+    until_replicated(cluster, NA, "{v}b");
+    let run = |port| expect(cluster, port, "MULTI; INCR {v}a; INCR {v}b; EXEC", "+OK +QUEUED +QUEUED *2");
+    scope(|scope| drop([NA, EU].map(|port| scope.spawn(move || run(port)))));
+    expect(cluster, APAC, "MGET {v}a {v}b", "*2 2 2");
+}
+
+fn earlier_writes_of_a_pipeline_hold_no_key_in_place(cluster: &Cluster) {
+    expect(cluster, NA, "MSET {p}a 1 {p}near 0", "+OK");
+    expect(cluster, EU, "MSET {p}b 2 {p}far 0", "+OK");
+    until_replicated(cluster, NA, "{p}far");
+    expect(cluster, NA, "INCR {p}near; INCR {p}far; RENAME {p}a {p}b", ":1 :1 +OK");
 }
 
 fn a_busy_limiter_counts_every_region(cluster: &Cluster) {
@@ -175,6 +197,8 @@ fn a_partition_undoes_no_logout_and_stops_no_move() {
         (session, "EXPIRE $ 50"),
         (session, r#"EVAL "return redis.call('unlink', KEYS[1])" 1 $"#),
         ("SET $ 7 EX 3600; EXPIRE $ 60", "DEL $"),
+        ("SET $ 7 EX 3600; SET $:brief 0 EX 60", "RENAME $:brief $"),
+        ("SET $ 7 EX 3600; SET $:brief 0 EX 60", "COPY $:brief $ REPLACE"),
         ("HSET $ user 7", "HDEL $ user"),
         ("MSET $ 7 $:used 0", "RENAME $ $:used"),
     ];

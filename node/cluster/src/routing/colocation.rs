@@ -40,7 +40,12 @@ impl SessionRouter {
         mut primaries: Primaries,
     ) -> Result<Result<RegionId, Refusal>, WriteError> {
         let (began, residency, namespace) = (Instant::now(), held.group.machine().residency(), command.key.namespace());
-        let own = primaries.values().find(|region| **region == self.here);
+        // Regions that each pull the keys to themselves would swap them for ever, so rivals agree on the lowest number.
+        let is_taken = |(key, at): (&Key, &RegionId)| {
+            *at != self.here
+                && self.shard_leases(held).contention.lock().has_rival(key, self.here, self.leases.now_ms())
+        };
+        let own = primaries.values().find(|region| **region == self.here).filter(|_| !primaries.iter().any(is_taken));
         let mut to = own.or(primaries.values().min()).copied().unwrap_or(self.here);
         // The region of a session that cannot leave its area.
         let mut pinned = None;

@@ -34,13 +34,26 @@ pub(super) async fn wait(held: &Shard, awaited: &Awaited) -> Result<(), WriteErr
     Ok(())
 }
 
+/// Another key whose session an operation may replace.
+fn replaced_by(op: &Op) -> Option<&Key> {
+    if let Op::Rename { to, .. } | Op::Login { to, .. } | Op::Copy { to, .. } = op { Some(to) } else { None }
+}
+
+/// Visits each step of a command with each key whose session it may end.
+pub(super) fn each_affected<'a>(command: &'a Command, visit: &mut impl FnMut(&'a Key, &'a Op)) {
+    command.op.each_step(&command.key, &mut |key, op| {
+        [key].into_iter().chain(replaced_by(op)).for_each(|key| visit(key, op))
+    });
+}
+
 impl LeaderView<'_> {
     /// Predicts whether a local write will have to be confirmed as a logout.
     pub(super) fn expects_logout(&self, command: &Command) -> bool {
         let mut expects = false;
-        command.op.each_step(&command.key, &mut |key, op| {
+        each_affected(command, &mut |key, op| {
             expects |= self.record(key).is_some_and(|record| {
-                may_log_out(op, &command.rules, &record, self.now)
+                (replaced_by(op) == Some(key) && record.is_live(self.now)
+                    || may_log_out(op, &command.rules, &record, self.now))
                     && !self.router.logouts(self.held, self.now).is_lock(self.router.here, key, &record)
                     && self.successors(key, &record).is_some()
             });
@@ -58,7 +71,7 @@ impl LeaderView<'_> {
     ) -> Awaited {
         let (mut logouts, mut found) = (self.router.logouts(self.held, self.now), BTreeMap::new());
         for command in commands.iter().filter(|command| !command.op.concerns_no_session()) {
-            command.op.each_step(&command.key, &mut |key, op| {
+            each_affected(command, &mut |key, op| {
                 let after = self.state(|state| state.record(key).filter(|record| state.orders(key, record)).cloned());
                 let Some(after) = after.filter(|_| *op != Op::LogoutVersion) else { return };
                 let records = (before.get(key).map(|record| &**record), &*after);

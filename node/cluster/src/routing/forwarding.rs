@@ -2,7 +2,7 @@
 //!
 //! A region that forwards a logout could itself take over. So it waits for its own replica, which saves the primary a round trip.
 
-use super::{LeaderView, not_proposed, waits::WaitReason};
+use super::{LeaderView, confirmations::each_affected, not_proposed, waits::WaitReason};
 use crate::{rpc::request_age::RequestAge, shards::geo_acks::WAIT_MAX};
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{Bug, Command, Key, Op, Outcome, RegionId, Token, request_routing::may_log_out};
@@ -68,12 +68,12 @@ fn logout_probes(view: &LeaderView<'_>, primary: RegionId, commands: &[Command])
     };
     let mut keys = BTreeSet::new();
     for command in commands {
-        command.op.each_step(&command.key, &mut |key, op| {
+        each_affected(command, &mut |key, op| {
             let is_likely =
                 || view.record(key).is_some_and(|record| may_log_out(op, &command.rules, &record, view.now));
             match op {
                 Op::Run { keys: used, .. } => keys.extend(used),
-                Op::Rename { .. } | Op::Login { .. } => keys.extend([key]),
+                Op::Rename { .. } | Op::Login { .. } | Op::Copy { .. } => keys.extend([key]),
                 _ => keys.extend((op.deletes() || op.logs_out(view.now) || is_likely()).then_some(key)),
             }
         });

@@ -33,19 +33,26 @@ pub struct Logouts {
     since: Stamp,
     /// By key: the index of the entry, and when to forget it.
     shortened: BTreeMap<Key, (u64, Stamp)>,
+    /// The same for sessions that have ended. Until that is confirmed, deleting a lock with their id could bring them back.
+    ended: BTreeMap<Key, (u64, Stamp)>,
 }
 
 impl Logouts {
     /// Call this before each use.
     pub fn observe(&mut self, tenure: Tenure, now: Stamp) {
         if self.tenure != Some(tenure) || self.shortened.len() >= KEYS_MAX {
-            *self = Self { tenure: Some(tenure), since: now, shortened: BTreeMap::new() };
+            *self = Self { tenure: Some(tenure), since: now, ..Self::default() };
+        }
+        if self.ended.len() >= KEYS_MAX {
+            let middle = self.ended.values().map(|(index, _)| *index).sum::<u64>() / KEYS_MAX as u64;
+            self.ended.retain(|_, (index, _)| *index > middle);
         }
     }
 
     /// Frees the memory of sessions that have ended, or no longer look like locks.
     pub fn prune(&mut self, now: Stamp) {
         self.shortened.retain(|_, (_, until)| now < *until);
+        self.ended.retain(|_, (_, until)| now < *until);
     }
 
     /// Whether a record in region `here` is known to be a lock.
@@ -65,11 +72,15 @@ impl Logouts {
         index: Option<u64>,
     ) -> Option<Confirmation> {
         if before.is_none() && after.life == Life::Live {
-            self.shortened.remove(key);
+            if let Some((key, logout)) = self.shortened.remove_entry(key) {
+                self.ended.entry(key).and_modify(|last| *last = logout.max(*last)).or_insert(logout);
+            }
             return None;
         }
         if self.is_lock(here, key, before.unwrap_or(after)) {
-            return None;
+            let may_end =
+                after.life != Life::Live || matches!(op, Op::Rename { .. } | Op::Copy { .. } | Op::CopyIn { .. });
+            return self.ended.get(key).filter(|_| may_end).map(|(index, _)| Confirmation::Entry(*index));
         }
         // A rename between shards is confirmed when it is settled, and a burial with the delete that follows it.
         if matches!(op, Op::Bury | Op::Move { step: MoveStep::Depart { .. } }) {
@@ -88,6 +99,7 @@ impl Logouts {
             return may_repeat.then_some(Confirmation::LastChange);
         };
         if after.life != Life::Live || after.incarnation != before.incarnation {
+            self.ended.extend(index.map(|index| (key.clone(), (index, forget_at))));
             return Some(index.map_or(Confirmation::LastChange, Confirmation::Entry));
         }
         let Record { idle_timeout_ms, idle_deadline, absolute_deadline, .. } = *after;
@@ -222,6 +234,15 @@ mod tests {
             let last = |op| confirmations(10, term, &[set(after(3_600)), expire(30), op])[2];
             assert_eq!((last(Op::Destroy), last(expire(30))), (Some(Confirmation::Entry(3)), Some(of_retry)));
         }
+    }
+
+    #[test]
+    fn a_lock_under_the_id_of_a_session_is_deleted_after_its_logout() {
+        let logout = Some(Confirmation::Entry(2));
+        assert_eq!(
+            confirmations(10, 1, &[set(after(3_600)), Op::Destroy, set(after(20)), Op::Destroy]),
+            [None, logout, None, logout]
+        );
     }
 
     #[test]

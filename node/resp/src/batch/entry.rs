@@ -14,7 +14,7 @@ use crate::{
 };
 use futures::future::BoxFuture;
 use sojourn_cluster::backend::Read;
-use sojourn_core::{Command, Key, Op};
+use sojourn_core::{Command, Expiry, Key, Op};
 use std::{
     hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
     sync::Arc,
@@ -147,12 +147,29 @@ impl Context<'_> {
             Some(Op::CompareDelete { .. }) => Class::Unlock,
             Some(op) if op.logs_out(0) && commands.iter().any(may_be_lock) => Class::Unlock,
             Some(op) if op.logs_out(0) => Class::Delete,
-            Some(op @ Op::SetExpiry { expiry: sojourn_core::Expiry::At { .. }, .. })
-                if op.logs_out(backend.now_ms()) =>
-            {
+            Some(op @ Op::SetExpiry { expiry: Expiry::At { .. }, .. }) if op.logs_out(backend.now_ms()) => {
                 Class::Delete
+            }
+            Some(op) if may_release(op) && backend.hint(&commands[0].key).is_some_and(|hint| hint.is_brief) => {
+                Class::Release
             }
             _ => Class::Write,
         }
     }
+}
+
+/// Whether an operation other than a delete may release its key, if that is a lock.
+fn may_release(op: &Op) -> bool {
+    matches!(
+        op,
+        Op::HashRemove { .. }
+            | Op::SetRemove { .. }
+            | Op::SortedRemove { .. }
+            | Op::ListRemove { .. }
+            | Op::SetPop { .. }
+            | Op::SortedPop { .. }
+            | Op::ListPop { .. }
+            | Op::Rename { .. }
+            | Op::SetExpiry { expiry: Expiry::After { ms: ..1_000 }, .. }
+    )
 }

@@ -16,7 +16,7 @@ pub enum Class {
     Delete,
     /// It deletes what may be a lock.
     Unlock,
-    /// Any other script.
+    /// Any other script, or a write that may release a lock.
     Release,
 }
 

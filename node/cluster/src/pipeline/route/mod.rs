@@ -92,11 +92,22 @@ impl ShardRouter {
         if scope != ForwardScope::World || !self.splits(commands.len()) || commands.iter().any(is_ordered) {
             return scatter(shards, commands, |shard, commands| self.write_batch(shard, scope, commands)).await;
         }
+        let are_unnamed = commands.iter().all(|command| command.request.origin == 0);
         let _tickets = Vec::from_iter(BTreeSet::from_iter(&shards).into_iter().map(|shard| {
             let own = commands.iter_mut().zip(&shards).filter(|(_, of)| *of == shard);
             self.request_ids.name(*shard, own.map(|(command, _)| command))
         }));
-        Box::pin(self.run_in_parts(shards, commands, early)).await
+        // An open id keeps the keys of its slot from moving, which a later command of this batch may need.
+        let requests = Vec::from_iter(commands.iter().map(|command| command.request));
+        let report = |position: usize, result| {
+            if are_unnamed {
+                self.request_ids.close(requests[position]);
+            }
+            if let Some(early) = early {
+                early(position, result);
+            }
+        };
+        Box::pin(self.run_in_parts(shards, commands, Some(&report))).await
     }
 
     /// As [`Backend::read`](crate::backend::Backend::read).

@@ -55,6 +55,15 @@ impl RequestIds {
         Ticket { requests: self, shard, sequences }
     }
 
+    /// Closes one id before its ticket is dropped.
+    pub fn close(&self, request: Request) {
+        if let Some((_, under_way)) =
+            self.shards.lock().iter_mut().find(|(shard, _)| self.origin_of(**shard) == request.origin)
+        {
+            under_way.open.remove(&request.sequence);
+        }
+    }
+
     /// Those of `origins` that are this node's, each with the sequence number below which this node repeats no
     /// request.
     pub fn settled(&self, origins: &[u64]) -> Vec<(u64, u64)> {
