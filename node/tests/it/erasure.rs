@@ -39,6 +39,11 @@ fn an_erased_user_is_in_no_file_and_no_restore() {
     for line in [login("a", "alice", ERASED), login("b", "bob", KEPT)] {
         assert_eq!(world.answer_at(na(0), &line), "+OK");
     }
+    let (earlier, line) =
+        (world.data_dir.join("earlier").display().to_string(), world.done(&["export", "--user", "bob"]).out);
+    // As if it had been saved under another `user_path`.
+    std::fs::write(&earlier, line.replace(r#"\"bob\""#, r#"\"alice\""#).replace(r#""id":"b""#, r#""id":"c""#))
+        .expect("written");
     let backup = world.data_dir.join("backup").display().to_string();
     world.done(&["backup", &backup]);
     let export = until_found(
@@ -57,6 +62,9 @@ fn an_erased_user_is_in_no_file_and_no_restore() {
     assert_eq!(world.json(&["session", "erase", "alice"])["destroyed"], 2);
     until_complete(&world);
     world.run(&["restore", &backup, "--undelete", "--accept-revived"]).reports(0, &["Restored 0 sessions"]);
+    let said = world.run(&["import", &earlier]);
+    assert!((said.out + &said.err).contains("revoked"));
+    assert_eq!(world.answer_at(na(0), "EXISTS c"), ":0");
     assert_eq!(files_with(&world, "na-0", ERASED), "");
     assert!(files_with(&world, "na-0", KEPT).contains("/engine/"));
     let audit = world.done(&["audit", "export"]).out;
@@ -122,11 +130,42 @@ fn dropping_a_namespace_deletes_its_conflict_log_entries() {
     until("eu has the namespace", || world.run_at(eu(0) + 1, &["namespace", "list"]).out.contains("shop"));
     world.dev(&["wan", "cut", "na-eu"]).done();
     for port in [na(0), eu(0)] {
-        assert_eq!(world.send(port, &format!("SELECT 1\r\nSET id {ERASED}{port}\r\n")).nth(1).as_deref(), Some("+OK"));
+        assert_eq!(
+            world
+                .send(port, &format!("SELECT 1\r\n{}\r\n", login("id", "alice", &format!("{ERASED}{port}"))))
+                .nth(1)
+                .as_deref(),
+            Some("+OK")
+        );
     }
     world.dev(&["wan", "heal"]).done();
     let has_entry = || world.json(&["region", "conflicts"]).to_string().contains(ERASED);
     until("the conflict is logged", has_entry);
+    world.done(&["namespace", "set", "shop", "--fields", "json", "--user-path", "user"]);
+    until("it is found by its user", || {
+        world.json(&["region", "conflicts", "--user", "alice"]).to_string().contains(ERASED)
+    });
     world.done(&["namespace", "drop", "shop", "--yes"]);
     until("the entry is gone", || !has_entry());
+}
+
+#[test]
+#[ignore = "waits for a failover and a return: run by .ci/full"]
+fn a_returning_region_indexes_the_sessions_that_it_brings_back() {
+    let world = crate::spec("na,eu,apac", 1).dev();
+    world.set_default(&[("consistency", "local")]);
+    assert_eq!(world.answer_at(APAC, "SET a {}"), "+OK");
+    until("it is replicated", || world.redis_at(na(0), "KEYS a") == "*1");
+    for link in ["na-apac", "eu-apac"] {
+        world.dev(&["wan", "cut", link]).done();
+    }
+    assert_eq!(world.answer_at(APAC, &login("a", "alice", ERASED)), "+OK");
+    world.dev(&["kill", "apac"]).done();
+    until("it is failed over", || world.json(&["region", "status"]).to_string().contains(r#""phase":"open""#));
+    world.dev(&["wan", "heal"]).done();
+    world.done(&["namespace", "set", "default", "--fields", "json", "--user-path", "user"]);
+    world.run(&["session", "erase", "alice"]);
+    world.dev(&["start", "apac"]).done();
+    until_complete(&world);
+    assert_eq!(files_with(&world, ".", ERASED), "");
 }

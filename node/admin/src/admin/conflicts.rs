@@ -5,8 +5,9 @@
 use super::{Body, HttpError, Node, error::other_version, scan::Scan};
 use crate::api::{Conflict, Conflicts, ListConflicts, Place};
 use axum::Json;
+use sojourn_cluster::backend::json;
 use sojourn_core::{
-    Answer, Fields, Key, Projection, Query, ShardId,
+    Answer, Fields, Key, Owner, Projection, Query, ShardId,
     ids::NEVER,
     query::Filter,
     state::{self, JOURNAL},
@@ -32,7 +33,10 @@ pub async fn list(node: Node, Body(body): Body<ListConflicts>) -> Result<Json<Co
     let namespace = namespace.map(|name| node.namespace(&name)).transpose()?.map(|namespace| namespace.id);
     let user = user.map(|user| [unescape(&user), user.into_bytes()]);
     let is_wanted = |state::Conflict { key, mine, theirs, .. }: &state::Conflict| {
-        let mut owners = std::iter::once(mine).chain(theirs).filter_map(|side| side.owner.as_deref());
+        let mut owners = std::iter::once(mine)
+            .chain(theirs)
+            .flat_map(|side| [side.owner.as_deref().cloned(), owner_by_path(&node, key, side)])
+            .flatten();
         namespace.is_none_or(|namespace| key.namespace() == namespace)
             && user
                 .as_ref()
@@ -65,6 +69,13 @@ pub async fn list(node: Node, Body(body): Body<ListConflicts>) -> Result<Json<Co
         }
     }
     Ok(Json(page))
+}
+
+/// Entries are not indexed again when `user_path` changes.
+fn owner_by_path(node: &Node, key: &Key, side: &state::Side) -> Option<Owner> {
+    let document = json::read(node.backend.opened(key, side.kind, side.fields.clone()?).ok()?.get(b"")?)?;
+    let owner = json::owner(&node.backend.region().namespaces.get(&key.namespace())?.policy, &document);
+    (!owner.user.is_empty()).then_some(owner)
 }
 
 /// All entries about one session. They are in its slot.

@@ -101,11 +101,28 @@ impl Controller for UserIndex {
         if paths == region.indexed_paths
             && let Some((id, path)) = wanted.into_iter().find(|(id, _)| !paths.contains_key(id))
         {
+            // Writes that await reconciliation have no user yet, and no pass would see them.
+            let epoch = || match host.world() {
+                Some(world)
+                    if world.regions.values().any(|home| {
+                        home.is_unsettled(host.here()) || home.id == host.here() && home.handover().is_some()
+                    }) =>
+                {
+                    None
+                }
+                world => Some(world.map(|world| world.last_change_of_hands)),
+            };
+            let began @ Some(_) = epoch() else { return Ok(Next::Scheduled) };
             sleep(SPREAD_TIME).await;
             for _ in 0..PASSES_MAX {
                 if !self.pass(id, &region.namespaces[&id].policy).await? {
                     break;
                 }
+                // What was read may have been an outdated replica.
+                sleep(SPREAD_TIME).await;
+            }
+            if epoch() != began {
+                return Ok(Next::Scheduled);
             }
             paths.insert(id, path);
         }
@@ -141,7 +158,9 @@ impl UserIndex {
         // Whoever mints ids states the user explicitly.
         let is_stated = view.owner.as_ref().is_some_and(|owner| !owner.user.is_empty())
             && matches!(host.region().provenance(namespace, id), Provenance::Minted(_));
-        ((is_primary || has_moved) && !is_stated).then_some(key)
+        // A region that has returned may have written for any home region.
+        let has_returned = host.primary_region(host.here(), &key) != Some(host.here());
+        ((is_primary || has_moved || has_returned) && !is_stated).then_some(key)
     }
 
     /// Returns whether the session had the wrong user.

@@ -152,6 +152,18 @@ mod tests {
     }
 
     #[test]
+    fn a_missing_journal_hides_nothing_and_a_missing_blob_directory_is_refused() {
+        let (directory, alarm) = (tempfile::tempdir().expect("a directory"), CorruptionAlarm::default());
+        let engine = FjallEngine::open(directory.path(), alarm.clone()).expect("an engine");
+        block_on(engine.write(1, vec![(vec![1], Some(vec![2; 1 << 20]))])).expect("written");
+        engine.close();
+        fs::remove_file(directory.path().join("0.jnl")).expect("removed");
+        assert_eq!(content(directory.path(), &alarm).expect("readable").len(), 1);
+        fs::remove_dir_all(directory.path().join("keyspaces/1/blobs")).expect("removed");
+        assert!(FjallEngine::open(directory.path(), alarm).is_err());
+    }
+
+    #[test]
     fn an_interrupted_deletion_and_an_unknown_version_are_no_corruption() {
         let (directory, alarm) = (tempfile::tempdir().expect("a directory"), CorruptionAlarm::default());
         let engine = FjallEngine::open(directory.path(), alarm.clone()).expect("an engine");

@@ -51,6 +51,12 @@ pub(super) fn check(directory: &Path) -> fjall::Result<()> {
         {
             return Err(error.into());
         }
+        // Without this directory fjall forgets the blob files, where it would report a missing one.
+        fs::create_dir_all(keyspaces.join(id.to_string()).join("blobs"))?;
+    }
+    // Without a journal it does not recover its sequence number, and shows no data until it is opened again.
+    if !fs::read_dir(directory)?.flatten().any(|entry| entry.path().extension().is_some_and(|ending| ending == "jnl")) {
+        fs::File::create(directory.join("0.jnl"))?;
     }
     Ok(())
 }

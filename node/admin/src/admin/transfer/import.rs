@@ -85,9 +85,26 @@ pub async fn import(node: Node, Body(body): Body<ImportSessions>) -> Result<Json
     Ok(Json(imported))
 }
 
+/// Leaves out the sessions whose user was revoked, be it the stated one or that of the present `user_path`.
+async fn without_revoked(
+    node: &Node,
+    namespace: NamespaceId,
+    arrivals: Vec<Arrival>,
+    imported: &mut Imported,
+) -> Result<Vec<Arrival>, HttpError> {
+    let mut arrivals = check_revocations(node, namespace, arrivals, imported).await?;
+    let mut reassigned = Vec::from_iter(arrivals.extract_if(.., |arrival| arrival.new_user.is_some()));
+    for arrival in &mut reassigned {
+        let owner = arrival.view.owner.get_or_insert_default();
+        (owner.user, owner.revocation_epoch, arrival.epoch) = (arrival.new_user.take().unwrap_or_default(), 0, None);
+    }
+    arrivals.extend(check_revocations(node, namespace, reassigned, imported).await?);
+    Ok(arrivals)
+}
+
 /// Gives sessions the revocation epochs that count here. Where nothing is known of the login, a user who was revoked and not
 /// forgotten stays logged out.
-async fn without_revoked(
+async fn check_revocations(
     node: &Node,
     namespace: NamespaceId,
     mut arrivals: Vec<Arrival>,

@@ -12,6 +12,7 @@ use sojourn_cluster::backend::{
 use sojourn_core::{
     Fields, Incarnation, Key, KeyError, Kind, Owner, RegionId, Stamp, Version, View,
     control::ControlState,
+    minted_ids::Provenance,
     policy::{FieldsFormat, Namespace, Policy},
     region::RegionState,
 };
@@ -36,6 +37,8 @@ pub struct Arrival {
     pub view: Box<View>,
     /// The revocation epoch that its login read, if this world has counted it.
     pub epoch: Option<u64>,
+    /// The user by the present `user_path`, if the session was saved under another one.
+    pub new_user: Option<Box<[u8]>>,
 }
 
 /// Why a session is not imported.
@@ -106,6 +109,8 @@ impl Destination<'_> {
         if times.deadline() <= self.now {
             return Err(Reason::Ended);
         }
+        let is_minted = matches!(self.region.provenance(key.namespace(), key.id()), Provenance::Minted(_));
+        let named = found.as_ref().map(|found| found.user.clone()).filter(|user| !user.is_empty() && !is_minted);
         let is_ours = session.world.as_ref().is_none_or(|world| *world == format!("{:x}", self.region.world));
         let view = View {
             kind,
@@ -127,7 +132,8 @@ impl Destination<'_> {
             bytes,
             fields,
         };
-        Ok(Arrival { at, key, view: Box::new(view), epoch: session.revocation_epoch.filter(|_| is_ours) })
+        let new_user = named.filter(|user| view.owner.as_ref().is_some_and(|owner| owner.user != *user));
+        Ok(Arrival { at, key, new_user, view: Box::new(view), epoch: session.revocation_epoch.filter(|_| is_ours) })
     }
 
     fn key(&self, id: &[u8]) -> Result<Key, Reason> {
