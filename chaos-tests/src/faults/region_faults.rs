@@ -124,7 +124,7 @@ fn lose(
     at: Place,
     fault: fn(&mut Stage, Place) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
-    stage.visitors.iter().for_each(|visitors| visitors.pause(true));
+    stage.visitors.iter().for_each(|visitors| visitors.suspend(true));
     let [near, far] = ["near", "far"].map(|key| format!("{key}:{}", stage.report.steps()));
     let connect = |region: usize| stage.world.regions()[region].first().connect();
     for (region, key) in [(at.other, &near), (at.region, &far)] {
@@ -157,6 +157,6 @@ fn lose(
     }
     let is_serving = || status(stage, at.other).is_ok_and(|all| all.regions[at.region].phase == "serving");
     wait_until("the failback", 3 * AGREED_MAX, is_serving)?;
-    stage.visitors.iter().for_each(|visitors| visitors.pause(false));
+    stage.visitors.iter().for_each(|visitors| visitors.suspend(false));
     stage.step(name, |_| Ok(()))
 }

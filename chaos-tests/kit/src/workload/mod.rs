@@ -72,6 +72,7 @@ pub struct Workload {
 struct Signals {
     stop: AtomicBool,
     waits: AtomicBool,
+    is_suspended: AtomicBool,
 }
 
 impl Workload {
@@ -97,7 +98,9 @@ impl Workload {
             workload.progress.push(user.progress.clone());
             workload.threads.push(thread::Builder::new().spawn(move || {
                 while !signals.stop.load(Ordering::Relaxed) {
-                    if let Err(error) = user.attempt(&mut step) {
+                    if !signals.is_suspended.load(Ordering::Relaxed)
+                        && let Err(error) = user.attempt(&mut step)
+                    {
                         user.progress.lock().errors.insert(format!("{error:#}"));
                         signals.stop.store(true, Ordering::Relaxed);
                         return Err(error);
@@ -135,6 +138,11 @@ impl Workload {
     /// Whether nothing can be answered at present: then users try once in a while only.
     pub fn pause(&self, waits: bool) {
         self.signals.waits.store(waits, Ordering::Relaxed);
+    }
+
+    /// Whether users send nothing at all.
+    pub fn suspend(&self, is_suspended: bool) {
+        self.signals.is_suspended.store(is_suspended, Ordering::Relaxed);
     }
 
     /// The errors of all requests that failed right after another one, and what ended the visits, each once.
