@@ -161,13 +161,19 @@ fn plan_step(state: &ControlState, home: &Region, observed: &Observed, patience:
         Phase::Gathering(handover) => {
             let answered = |region: &RegionId| handover.reports.contains_key(region);
             let waited_ms = observed.since_change_ms(home.id);
-            let mut silent = state.members().filter(|region| !answered(&region.id));
-            let silent_may_write = silent.any(|region| observed.may_write(state, region, patience));
+            let silent = state.members().filter(|region| !answered(&region.id));
+            let silent_writers = Vec::from_iter(silent.filter(|region| observed.may_write(state, region, patience)));
+            let silent_may_write = !silent_writers.is_empty();
             if handover.cause == Cause::Failback && !home.diverged {
                 if answered(&home.id) {
                     // A primary that has not reported may have moved sessions to a region that is still silent.
                     let is_complete = handover.holders.iter().all(answered) || !silent_may_write;
-                    return is_complete.then(|| Step::Name { successors: Successors::one(home.id) });
+                    // The witnesses of a pinned session's move are no majority, and this region was not among them. It has to
+                    // fetch those moves now: a later failover could name it without any region that knows of them.
+                    let may_miss_moves = !state.residency.staying.is_empty()
+                        && silent_writers.iter().any(|region| state.is_leased(region.id));
+                    return (is_complete && !may_miss_moves)
+                        .then(|| Step::Name { successors: Successors::one(home.id) });
                 }
                 // The home region was about to take over. If it cannot, the regions that acted continue without it,
                 // but not immediately.

@@ -211,3 +211,24 @@ fn a_home_that_was_about_to_take_over_and_cannot_is_not_waited_for_for_ever() {
     take(&mut state, NA, Step::Report { region: NA, report: Report::new() });
     assert_eq!(named(&state, &seen), Some(NA));
 }
+
+#[test]
+fn with_pinned_sessions_a_failback_waits_for_every_region_that_may_have_moved_one() {
+    let mut state = automatic(3, LEASE_MS);
+    gathering(&mut state, &[EU, APAC]);
+    hand_to(&mut state, NA, EU);
+    take(&mut state, NA, Step::Return);
+    take(&mut state, NA, Step::Settled { by: NA, orphans: Default::default() });
+    take(&mut state, NA, Step::Reconciled);
+    assert_eq!(state.apply(ControlCommand::Failback { region: NA, at: 0 }), ControlOutcome::Done);
+    for region in [EU, NA] {
+        take(&mut state, NA, Step::Report { region, report: Report::new() });
+    }
+    let seen = observed(&state, &[], over_ms());
+    assert_eq!(named(&state, &seen), Some(NA));
+    state.residency.staying.insert(crate::NamespaceId(0));
+    assert_eq!(named(&state, &seen), None);
+    assert_eq!(named(&state, &observed(&state, &[APAC], over_ms())), Some(NA), "apac has no lease");
+    take(&mut state, NA, Step::Report { region: APAC, report: Report::new() });
+    assert_eq!(named(&state, &seen), Some(NA));
+}
