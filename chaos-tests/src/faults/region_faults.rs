@@ -27,15 +27,29 @@ pub(super) const ALL: &[(&str, Happens)] = &[
     ("the control leader is killed", |stage, name, _| without_failover(stage, name, kill_control_leader)),
     ("all links slow down to 400 ms for 10 s", |stage, name, _| without_failover(stage, name, slow_down)),
     ("a region is frozen for 2 s", |stage, name, at| without_failover(stage, name, |stage| pause(stage, at))),
-    ("a region is lost: killed", |stage, name, at| lose(stage, name, at, |stage, at| kill(stage, at, NODES))),
-    ("a region is lost: frozen", |stage, name, at| {
-        lose(stage, name, at, |stage, at| each_node(stage, at, Region::hold))
+    ("a region is lost: killed", |stage, name, at| lose(stage, name, at, Loss::Total, kill_all)),
+    ("a region is lost: killed with the control leader", |stage, name, _| {
+        let at = control_leader(stage)?;
+        lose(stage, name, at, Loss::Total, kill_all)
     }),
-    ("a region is lost: partitioned", |stage, name, at| lose(stage, name, at, partition)),
-    ("a region is lost: no quorum", |stage, name, at| lose(stage, name, at, |stage, at| kill(stage, at, NODES - 1))),
-    ("a region is lost: flapping", |stage, name, at| lose(stage, name, at, flap)),
-    ("a region is lost twice", |stage, name, at| lose(stage, name, at, kill_twice)),
+    ("a region is lost: frozen", |stage, name, at| {
+        lose(stage, name, at, Loss::Total, |stage, at| each_node(stage, at, Region::hold))
+    }),
+    ("a region is lost: partitioned", |stage, name, at| lose(stage, name, at, Loss::Total, partition)),
+    ("a region is lost: no quorum", |stage, name, at| {
+        lose(stage, name, at, Loss::Partial, |stage, at| kill(stage, at, NODES - 1))
+    }),
+    ("a region is lost: flapping", |stage, name, at| lose(stage, name, at, Loss::Partial, flap)),
+    ("a region is lost twice", |stage, name, at| lose(stage, name, at, Loss::Total, kill_twice)),
 ];
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Loss {
+    /// Requests have to wait for the successor.
+    Total,
+    /// The region still answers at times, so requests may fail.
+    Partial,
+}
 
 fn status(stage: &Stage, at: usize) -> anyhow::Result<Regions> {
     admin::get(stage.world.regions()[at].first().http, "/v1/regions")
@@ -54,11 +68,15 @@ fn without_failover(
     Ok(())
 }
 
-fn kill_control_leader(stage: &mut Stage) -> anyhow::Result<()> {
+fn control_leader(stage: &Stage) -> anyhow::Result<Place> {
     let leader = until_done("a control leader", AGREED_MAX, || status(stage, 0)?.control.context("no leader"))?.leader;
     let region =
         stage.world.regions().iter().position(|region| region.name() == leader.region).context("its region")?;
-    let node = usize::try_from(leader.node - 1)?;
+    Ok(Place { region, other: (region + 1) % REGIONS, node: usize::try_from(leader.node - 1)? })
+}
+
+fn kill_control_leader(stage: &mut Stage) -> anyhow::Result<()> {
+    let Place { region, node, .. } = control_leader(stage)?;
     stage.world.regions_mut()[region].kill(node)?;
     stage.lasts(6)?;
     stage.world.regions_mut()[region].start_node(node)
@@ -84,6 +102,10 @@ fn each_node(stage: &Stage, at: Place, act: fn(&Region, usize) -> anyhow::Result
 
 fn kill(stage: &mut Stage, at: Place, count: usize) -> anyhow::Result<()> {
     (0..count).try_for_each(|offset| stage.world.regions_mut()[at.region].kill((at.node + offset) % NODES))
+}
+
+fn kill_all(stage: &mut Stage, at: Place) -> anyhow::Result<()> {
+    kill(stage, at, NODES)
 }
 
 fn partition(stage: &mut Stage, at: Place) -> anyhow::Result<()> {
@@ -122,6 +144,7 @@ fn lose(
     stage: &mut Stage,
     name: &'static str,
     at: Place,
+    loss: Loss,
     fault: fn(&mut Stage, Place) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     stage.visitors.iter().for_each(|visitors| visitors.suspend(true));
@@ -137,8 +160,14 @@ fn lose(
         let failover = scope.spawn(|| {
             let began = Instant::now();
             fault(stage, at)?;
-            let is_written = || matches!(traveller.say(&format!("SET {far} kept XX EX 3600")), Ok(Reply::Okay));
-            wait_until("a session of the lost region to be writable", AGREED_MAX, is_written)?;
+            let mut save = || traveller.say(&format!("SET {far} kept XX EX 3600"));
+            let first = save()?;
+            if first != Reply::Okay {
+                ensure!(loss == Loss::Partial, "{name}: a request got {first:?} instead of waiting");
+                wait_until("a session of the lost region to be writable", AGREED_MAX, || {
+                    matches!(save(), Ok(Reply::Okay))
+                })?;
+            }
             anyhow::Ok(began.elapsed())
         });
         while !failover.is_finished() {

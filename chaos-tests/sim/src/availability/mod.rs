@@ -1,13 +1,11 @@
 //! Checks that users are served: three regions of three nodes, Redis clients that never retry, and one fault or none.
 //!
 //! `scenario` draws a run from its seed, `cluster` starts the nodes, `faults` injects the fault, and `workload` sends requests over a
-//! `connection`. `contract` judges every reply, and `status` what operators are shown. A finding fails the run unless it is in
-//! `expected_failures`.
+//! `connection`. `contract` judges every reply, and `status` what operators are shown. Any finding fails the run.
 
 mod cluster;
 mod connection;
 mod contract;
-mod expected_failures;
 mod faults;
 mod finding;
 pub mod prove;
@@ -58,14 +56,10 @@ impl Run {
         self.now() < self.scenario.end()
     }
 
-    /// Fails the run, unless the symptom is expected. Only the first of each kind is reported.
+    /// Fails the run. Only the first of each kind is reported.
     fn report(&self, symptom: Symptom<'_>, details: String) {
         let now = self.now();
-        let expected = expected_failures::find(&self.scenario, now, symptom);
-        self.ledger.note(format_args!("FINDING [{}] {symptom}: {details}", expected.unwrap_or("unexpected")));
-        if let Some(name) = expected {
-            return self.ledger.count(expected_failures::counter(name));
-        }
+        self.ledger.note(format_args!("FINDING {symptom}: {details}"));
         let counter = format!("unexpected: {symptom}");
         if self.ledger.with(|book| book.coverage.times(&counter)) == 0 {
             self.ledger.violation("availability", format!("{symptom} at {now:.2?}: {details} ({})", self.scenario));

@@ -1,9 +1,8 @@
-//! Shows that the oracles notice each planted bug and each expected failure, from any first seed.
+//! Shows that the oracles notice each planted bug, from any first seed.
 
-use super::{Fault, expected_failures};
+use super::Fault;
 use crate::{
     Plan, Report,
-    coverage::Coverage,
     runner::{SimArgs, each},
 };
 use anyhow::Context;
@@ -26,21 +25,6 @@ pub fn run(args: &SimArgs, first_seed: u64) -> anyhow::Result<()> {
         let is_found = |report: &Report| report.violations.iter().any(|found| found.what.starts_with(finding));
         let report = search(args, first_seed, (fault, Some(name)), is_found)?;
         println!("planted {name}: found by {}", report.with_context(|| format!("{name} was not noticed"))?.plan);
-    }
-    let mut seen = Coverage::default();
-    for failure in expected_failures::ALL {
-        let (name, counter) = (failure.name, expected_failures::counter(failure.name));
-        if seen.times(&counter) == 0 {
-            let report = search(args, first_seed, (failure.fault, None), |report| {
-                if !report.violations.is_empty() {
-                    print!("FOUND, and not expected: {report}");
-                }
-                seen.merge(&report.coverage);
-                seen.times(&counter) > 0
-            })?;
-            report.with_context(|| format!("{name} was not found: if it is fixed, remove its entry"))?;
-        }
-        println!("expected {name}: found");
     }
     Ok(())
 }

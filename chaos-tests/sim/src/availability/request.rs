@@ -83,7 +83,8 @@ impl Request {
             Operation::Read => forward,
             Operation::RepeatedRead => 0,
             Operation::Write => forward + ack,
-            Operation::SharedRead => forward + recall,
+            // A write is shown only once it is confirmed.
+            Operation::SharedRead => forward + recall.max(ack),
             Operation::SharedWrite => forward + recall + ack,
             // Scripts on one key take turns, which include their confirmation.
             Operation::Script => forward + recall + 3 * ack,

@@ -35,11 +35,13 @@ impl FailoverWait {
         self.0.lock().queued = Some(Instant::now());
     }
 
-    pub(crate) fn current() -> Option<Self> {
+    /// That of the connection whose task this is.
+    pub fn current() -> Option<Self> {
         CURRENT.try_with(Self::clone).ok()
     }
 
-    pub(crate) fn is_shared(&self) -> bool {
+    /// Whether that has happened lately.
+    pub fn is_shared(&self) -> bool {
         self.0.lock().queued.is_some_and(|at| at.elapsed() < REMEMBERED_FOR)
     }
 

@@ -17,6 +17,7 @@ mod quorum_probe;
 pub(crate) mod reconcile;
 mod scheduler;
 mod stall_detector;
+pub(crate) mod stall_notice;
 pub(crate) mod start_over;
 pub(crate) mod unsettled_pages;
 

@@ -5,7 +5,7 @@ use crate::{
     admin::restore,
     cleanup::{residency::ResidencyEnforcement, tombstones::TombstoneCollector, user_erasure, user_index},
     control::{Control, ControlOptions, namespaces::NamespaceSync},
-    failover::{self, driver::Driver},
+    failover::{self, driver::Driver, stall_notice::StallNotice},
     geo::home_choice::Region,
     membership::discovery::Discovery,
     pipeline::remote_requests::RemoteRequests,
@@ -151,6 +151,7 @@ impl WorldConnector {
 
             let mut handlers = self.handlers(&node, control.clone());
             followers.serve_remote(&mut handlers);
+            directory.serve_remote(&mut handlers);
             discovery.serve_remote(&mut handlers);
             collector.serve_remote(&mut handlers);
             RemoteServer::start(&node, &self.rpc, handlers, &control);
@@ -168,6 +169,11 @@ impl WorldConnector {
                 control: control.clone(),
             };
             failover::start(driver, &controllers);
+            controllers.spawn(StallNotice {
+                log: storage.log.clone(),
+                directory: directory.clone(),
+                peers: peers.clone(),
+            });
             controllers.spawn(ResidencyEnforcement::new(
                 store.clone(),
                 storage.clone(),

@@ -40,7 +40,7 @@ use std::{
 };
 use tokio::{
     sync::mpsc,
-    time::{Instant, MissedTickBehavior, interval, interval_at, sleep, timeout_at},
+    time::{Instant, MissedTickBehavior, interval, interval_at, timeout, timeout_at},
 };
 
 /// How often a follower sends a tick, which asks the source how far it is.
@@ -100,6 +100,8 @@ pub(crate) enum Ended {
     Unknown,
     #[error("the source node is not the shard's leader")]
     NotLeader,
+    #[error("the source shard has a new leader")]
+    Replaced,
     #[error(transparent)]
     Call(#[from] RpcError),
     #[error("invalid message from the source: {0}")]
@@ -149,23 +151,33 @@ struct TakenIn {
 
 impl Follower {
     pub(crate) async fn run(mut self) {
+        let (directory, source) = (self.directory.clone(), self.source);
         while self.led.leads() {
-            let Err(ended) = self.follow().await;
+            let node = self.source_node();
+            let asked = node.as_ref().ok().copied();
+            let replaced = async { while Some(directory.new_leaders.next(source).await) == asked {} };
+            let ended = tokio::select! {
+                biased;
+                () = replaced => Ended::Replaced,
+                Err(ended) = async { self.follow(node?).await } => ended,
+            };
             let Source { region, shard } = self.source;
             tracing::debug!(region = region.0, shard = shard.0, reason = %ended, "replication stream ended");
             self.misses = if matches!(ended, Ended::NotLeader) { self.misses.wrapping_add(1) } else { 0 };
-            sleep(match ended {
+            let pause = match ended {
                 Ended::Barred(_) | Ended::NoMemory(_) => BARRED_PAUSE,
                 // Usually some slots have moved. Resume quickly: the age of the replicas is unknown in between.
-                Ended::Turned | Ended::Over | Ended::Upgraded => RESUME_PAUSE,
+                Ended::Turned | Ended::Over | Ended::Upgraded | Ended::Replaced => RESUME_PAUSE,
                 Ended::MissingBase(keys) => {
                     // The next stream may divide the changes otherwise, and reveal more such sessions.
                     self.whole_after(self.led.sessions().progress(self.source).cursor).extend(keys);
                     RESUME_PAUSE
                 }
                 _failed => RETRY_PAUSE,
-            })
-            .await;
+            };
+            if let Ok(leader) = timeout(pause, directory.new_leaders.next(source)).await {
+                self.leader = Some(leader);
+            }
         }
     }
 
@@ -178,8 +190,7 @@ impl Follower {
     }
 
     /// Follows the source on one node until something goes wrong.
-    async fn follow(&mut self) -> Result<std::convert::Infallible, Ended> {
-        let node = self.source_node()?;
+    async fn follow(&mut self, node: NodeId) -> Result<std::convert::Infallible, Ended> {
         let progress = self.led.sessions().progress(self.source);
         if let Some(Copying { begin, after, slots, .. }) = progress.copying {
             self.copy(node, begin, (after, &slots)).await?;

@@ -134,6 +134,9 @@ impl Controller for Replication {
             let copies = known.entry((led.shard, led.term)).or_insert_with(|| {
                 let copies = Arc::new(Staleness::new(led.term, host.env().clock.clone(), host.env().planted_bugs));
                 led.set_staleness(copies.clone());
+                if peers.supports(remote::NEW_LEADER) {
+                    open.iter().for_each(|node| peers.notify(remote::NEW_LEADER, *node, &led.shard));
+                }
                 copies
             });
             let mut expected = unmet.clone();

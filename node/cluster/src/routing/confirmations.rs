@@ -4,7 +4,7 @@
 use super::{LeaderView, waits::WaitReason};
 use crate::shards::{
     Shard,
-    geo_acks::{RequiredAcks, WAIT_MAX},
+    geo_acks::{RequiredAcks, WAIT_MAX, while_leading},
 };
 use sojourn_consensus::{
     shard::WriteError,
@@ -29,7 +29,8 @@ pub(super) type Awaited = Vec<(RequiredAcks, u64)>;
 
 pub(super) async fn wait(held: &Shard, awaited: &Awaited) -> Result<(), WriteError> {
     for (wanted, index) in awaited {
-        waiting(Reason::Copies, held.geo_acks.wait(wanted.clone(), *index)).await?;
+        let confirmed = while_leading(|| held.leads(), held.geo_acks.wait(wanted.clone(), *index));
+        waiting(Reason::Copies, Box::pin(confirmed)).await?;
     }
     Ok(())
 }
@@ -135,10 +136,11 @@ impl LeaderView<'_> {
         let unconfirmed = self.unconfirmed(keys);
         self.router.recall_outdated(self.held, keys, caller).await?;
         // Twice as long as the write itself, so that a brief partition fails no read.
-        if wait(self.held, &unconfirmed).await.is_err() && self.is_leased() {
-            return wait(self.held, &unconfirmed).await;
+        match wait(self.held, &unconfirmed).await {
+            Err(WriteError::NotCopied { .. }) if self.is_leased() => wait(self.held, &unconfirmed).await,
+            Err(WriteError::NotCopied { .. }) => Ok(()),
+            waited => waited,
         }
-        Ok(())
     }
 
     pub(super) fn confirms_logouts(&self, key: &Key) -> bool {

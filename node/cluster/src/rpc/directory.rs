@@ -1,7 +1,10 @@
 //! The nodes of the other regions and the leaders of their shards.
 
 use super::{
+    Handlers,
     messages::join::{JoinAnswer, JoinQuestion, RegionLocation},
+    new_leaders::NewLeaders,
+    remote,
     silent_nodes::SilentNodes,
 };
 use crate::geo::home_choice::{Region, Regions};
@@ -14,6 +17,7 @@ use parking_lot::Mutex;
 use sojourn_consensus::peers::{Enquiry, RemoteRoster};
 use sojourn_core::{
     NamespaceId, NodeId, RegionId, ShardId, Slot,
+    change_stream::Source,
     control::{ControlState, Phase},
     region::RegionState,
 };
@@ -46,6 +50,7 @@ pub struct RegionDirectory {
     neighbours: Mutex<BTreeMap<RegionId, Neighbour>>,
     roster: Arc<RemoteRoster>,
     pub(crate) silent_nodes: Arc<SilentNodes>,
+    pub(crate) new_leaders: NewLeaders,
     round_trip: Mutex<Duration>,
     known: Mutex<BTreeMap<RegionId, Arc<RegionLocation>>>,
     /// All regions in the form that the choice of a home region needs.
@@ -70,6 +75,7 @@ impl RegionDirectory {
             neighbours: neighbours.into(),
             roster,
             silent_nodes,
+            new_leaders: NewLeaders::default(),
             round_trip: Mutex::default(),
             known,
             regions,
@@ -78,6 +84,13 @@ impl RegionDirectory {
             agreed,
             complaints,
         }
+    }
+
+    pub(crate) fn serve_remote(self: &Arc<Self>, handlers: &mut Handlers) {
+        handlers.on(remote::NEW_LEADER, self, |directory, shard, reply| {
+            directory.new_leaders.note(Source { region: reply.region(), shard }, reply.from)
+        });
+        handlers.on(remote::DISK_STALLED, self, |directory, (), reply| directory.silent_nodes.note_stalled(reply.from));
     }
 
     /// The other regions that requests have to consider: not those that were removed, or are only admitted.
@@ -172,7 +185,8 @@ impl RegionDirectory {
         let leader = known.shard(slot).and_then(|shard| known.leaders.get(&shard)).copied();
         let others = known.nodes.keys().copied().filter(|node| Some(*node) != leader);
         let mut nodes = Vec::from_iter(leader.into_iter().chain(others).map(|node| RemoteRoster::number(region, node)));
-        nodes.sort_by_cached_key(|node| self.silent_nodes.is_silent(*node));
+        let announced = known.shard(slot).and_then(|shard| self.new_leaders.recent(Source { region, shard }));
+        nodes.sort_by_cached_key(|node| (self.silent_nodes.is_silent(*node), Some(*node) != announced));
         nodes
     }
 

@@ -9,6 +9,7 @@ pub mod forwarding;
 mod handlers;
 pub mod local;
 pub mod messages;
+mod new_leaders;
 mod peers;
 pub(crate) mod region_client;
 pub mod remote;

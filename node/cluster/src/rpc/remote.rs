@@ -18,7 +18,7 @@ use super::{
 };
 use crate::backend::bulk::{BulkOperation, BulkOutcome};
 use sojourn_core::{
-    Answer, Command, Key, NamespaceId, Outcome, Projection, RegionId, Stamp,
+    Answer, Command, Key, NamespaceId, Outcome, Projection, RegionId, ShardId, Stamp,
     key_leases::Intent,
     query::{RevocationPage, RevocationsOf},
 };
@@ -108,6 +108,12 @@ pub const MIGRATING_READ: Call<Checked<(Key, Projection)>, Fallible<Answer>> = C
 
 /// The same for [`WRITE`].
 pub const MIGRATING_WRITE: Call<Versioned<Vec<Command>>, Versioned<Vec<WireResult<Outcome>>>> = Call::new(62).since(12);
+
+/// The sender has become the leader of this shard.
+pub const NEW_LEADER: Call<Versioned<ShardId>> = Call::new(63).since(13);
+
+/// The sender's disk has stalled. Repeated while that lasts.
+pub const DISK_STALLED: Call<Empty> = Call::new(64).since(13);
 
 /// Sessions from a backup, for the region that was their home to create.
 pub const RESTORE: Call<Versioned<Vec<Command>>, Versioned<Vec<WireResult<Outcome>>>> = Call::new(90).since(13);

@@ -15,6 +15,9 @@ use tokio::time::{Instant, sleep_until};
 /// longest supported round trip.
 const SILENCE_MAX: Duration = Duration::from_millis(900);
 
+/// For how long the report of a stalled disk counts.
+const STALL_COUNTS_FOR: Duration = Duration::from_millis(700);
+
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 #[derive(Default)]
@@ -25,6 +28,9 @@ struct Contacts {
     heard: BTreeMap<NodeId, Instant>,
     /// The nodes that somebody has stopped waiting for, until they are heard again.
     silent: BTreeSet<NodeId>,
+    /// When each node last reported a stalled disk, and when this node last had one.
+    stalled: BTreeMap<NodeId, Instant>,
+    own_stall: Option<Instant>,
 }
 
 impl SilentNodes {
@@ -33,6 +39,27 @@ impl SilentNodes {
         let mut contacts = self.0.lock();
         contacts.heard.insert(node, Instant::now());
         contacts.silent.remove(&node);
+    }
+
+    pub fn note_stalled(&self, node: NodeId) {
+        self.0.lock().stalled.insert(node, Instant::now());
+    }
+
+    pub fn note_own_stall(&self) {
+        self.0.lock().own_stall = Some(Instant::now());
+    }
+
+    /// Whether a node's disk has stalled while this node's has not: a stall of all regions leads to no failover.
+    pub fn is_stalled(&self, node: NodeId) -> bool {
+        let contacts = self.0.lock();
+        contacts.stalled.get(&node).is_some_and(|at| at.elapsed() < STALL_COUNTS_FOR)
+            && contacts.own_stall.is_none_or(|at| at.elapsed() > 3 * STALL_COUNTS_FOR)
+    }
+
+    /// As [`Self::silence_of`], for one node.
+    pub fn silence_of_node(&self, node: NodeId) -> Duration {
+        let contacts = self.0.lock();
+        contacts.heard.get(&node).zip(contacts.heard.values().max()).map_or(Duration::ZERO, |(own, last)| *last - *own)
     }
 
     pub fn is_silent(&self, node: NodeId) -> bool {

@@ -22,6 +22,8 @@ use tokio::{sync::oneshot, time::timeout};
 /// silence.
 pub(crate) const WAIT_MAX: Duration = Duration::from_millis(1_500);
 
+const LEADER_CHECK_EVERY: Duration = Duration::from_millis(100);
+
 /// Of how many streams that have ended the last position is kept.
 const ENDED_STREAMS_MAX: usize = 32;
 
@@ -172,6 +174,21 @@ impl GeoAcks {
     }
 }
 
+/// Ends a wait for other regions once this node no longer `leads`: they confirm to its successor, where the request is repeated.
+pub(crate) async fn while_leading(
+    leads: impl Fn() -> bool,
+    wait: impl Future<Output = Result<(), WriteError>>,
+) -> Result<(), WriteError> {
+    let mut wait = std::pin::pin!(wait);
+    loop {
+        match timeout(LEADER_CHECK_EVERY, &mut wait).await {
+            Ok(result) => return result,
+            Err(_) if leads() => {}
+            Err(_) => return Err(WriteError::NotLeader),
+        }
+    }
+}
+
 /// The place of a write among those that wait; given up when this is dropped.
 struct Waiting<'a> {
     acks: &'a GeoAcks,
@@ -262,6 +279,17 @@ mod tests {
         hear(&acks, 1, EU, (0, 99), 11);
         assert_eq!(later.now_or_never(), Some(Ok(())));
         assert!(acks.known.lock().waiting.is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_deposed_leader_stops_waiting() {
+        let (acks, began) = (GeoAcks::default(), tokio::time::Instant::now());
+        let waited = while_leading(|| began.elapsed() < WAIT_MAX / 2, acks.wait(wanted(&[5], 1), 1));
+        assert_eq!(waited.await, Err(WriteError::NotLeader));
+        assert_eq!(
+            while_leading(|| true, acks.wait(wanted(&[5], 1), 1)).await,
+            Err(WriteError::NotCopied { reached: 0 })
+        );
     }
 
     #[test]

@@ -85,12 +85,13 @@ impl Shard {
         batch: WriteBatch,
     ) -> impl Future<Output = Result<Vec<Outcome>, WriteError>> + Send + use<> {
         let (acks, wanted) = (self.geo_acks.clone(), self.acks_of(region, &batch));
-        let wanted = wanted.map(|wanted| (wanted, acks.begin()));
+        let wanted = wanted.map(|wanted| (wanted, self.group.clone(), acks.begin()));
         let logged = self.log(batch);
         async move {
             let (index, outcomes) = logged.await?;
-            if let (Some((wanted, _pending)), Some(index), true) = (wanted, index, may_have_written(&outcomes)) {
-                trace::waiting(Reason::Copies, acks.wait(wanted, index)).await?;
+            if let (Some((wanted, group, _pending)), Some(index), true) = (wanted, index, may_have_written(&outcomes)) {
+                let confirmed = geo_acks::while_leading(|| group.raft().is_leader(), acks.wait(wanted, index));
+                trace::waiting(Reason::Copies, Box::pin(confirmed)).await?;
             }
             Ok(outcomes)
         }

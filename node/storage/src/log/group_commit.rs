@@ -18,7 +18,11 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let mut builder = FrameBuilder::default();
     loop {
         match next(&shared) {
-            Next::Commit(batch) => commit(&shared, &mut builder, *batch).await,
+            Next::Commit(batch) => {
+                *shared.writing_since.lock() = Some(shared.env.clock.boot());
+                commit(&shared, &mut builder, *batch).await;
+                *shared.writing_since.lock() = None;
+            }
             Next::Wait => shared.writer_wake.notified().await,
             Next::End => break,
         }

@@ -51,6 +51,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
+    time::Duration,
 };
 use tokio::sync::{Notify, watch};
 
@@ -87,6 +88,8 @@ struct Shared {
     promised_bytes: AtomicU64,
     /// How much of it takes no room in the queue.
     promised_lost_bytes: AtomicU64,
+    /// When the writer began the frame that is not durable yet, by the boot clock.
+    writing_since: Mutex<Option<Duration>>,
     writer_wake: Notify,
     steward_wake: Notify,
     renewal_begun: Notify,
@@ -134,6 +137,7 @@ impl Log {
             space_refused: AtomicBool::new(false),
             promised_bytes: AtomicU64::new(0),
             promised_lost_bytes: AtomicU64::new(0),
+            writing_since: Mutex::default(),
             writer_wake: Notify::new(),
             steward_wake: Notify::new(),
             renewal_begun: Notify::new(),
@@ -199,6 +203,12 @@ impl Log {
     /// Whether the log has reached that limit or the disk is full.
     pub fn is_out_of_space(&self) -> bool {
         self.handle.shared.space_refused.load(Ordering::Relaxed)
+    }
+
+    /// For how long the writer has been waiting for the disk; zero if it is idle.
+    pub fn disk_wait(&self) -> Duration {
+        let shared = &self.handle.shared;
+        shared.writing_since.lock().map_or(Duration::ZERO, |since| shared.env.clock.boot().saturating_sub(since))
     }
 
     /// The size of all segments that hold records.

@@ -204,7 +204,7 @@ mod tests {
 
     #[test]
     fn what_is_asked_and_answered_arrives() {
-        let command = ControlCommand::Found { world: 7, consistency: Default::default() };
+        let command = ControlCommand::Found { world: 7, consistency: Default::default(), rehoming: false };
         for question in [
             Question::Census,
             Question::Watch { seen: 300 },

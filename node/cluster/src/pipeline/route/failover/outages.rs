@@ -2,8 +2,9 @@
 
 use crate::rpc::directory::RegionDirectory;
 use parking_lot::Mutex;
+use sojourn_consensus::peers::RemoteRoster;
 use sojourn_core::{
-    RegionId,
+    NodeId, RegionId,
     control::{ControlState, Region},
     lease::renewal_ms,
 };
@@ -21,6 +22,9 @@ const FAILOVER_MAX: Duration = Duration::from_secs(10);
 
 /// How long it may take until all shards and regions act on a completed failover.
 const SETTLED_AFTER: Duration = Duration::from_secs(2);
+
+/// The longest wait for the key leases of a silent region.
+const KEY_LEASES_MAX: Duration = Duration::from_millis(3_200);
 
 pub(in crate::pipeline::route) struct Outages {
     pub(super) waiting: Semaphore,
@@ -40,9 +44,7 @@ impl Outages {
         if home.handover().is_some() {
             return !world.is_heirless(home) && self.changed_within(world, FAILOVER_MAX);
         }
-        let lease_ms = world.failover.lease_ms;
-        let silent =
-            Duration::from_millis(renewal_ms(lease_ms)) + LATE_MAX..Duration::from_millis(lease_ms) + FAILOVER_MAX;
+        let silent = silent_after(world)..Duration::from_millis(world.failover.lease_ms) + FAILOVER_MAX;
         let is_lost = |primary: RegionId| {
             silent.contains(&directory.silent_nodes.silence_of(primary)) && world.is_automatic(primary)
         };
@@ -59,4 +61,36 @@ impl Outages {
         last.take_if(|(change, _)| *change != world.last_change_of_hands);
         last.get_or_insert_with(|| (world.last_change_of_hands, Instant::now())).1.elapsed() < time
     }
+}
+
+fn silent_after(world: &ControlState) -> Duration {
+    Duration::from_millis(renewal_ms(world.failover.lease_ms)) + LATE_MAX
+}
+
+/// Whether a region is not known to be silent, and would be failed over if it were.
+pub(super) fn seems_healthy(region: RegionId, world: &ControlState, directory: &RegionDirectory) -> bool {
+    world.has_grantors()
+        && world.is_automatic(region)
+        && directory.silent_nodes.silence_of(region) < silent_after(world)
+}
+
+/// Whether a region has only just fallen silent. Its key leases are waited out, even if it is nobody's primary, as when it flaps.
+pub(super) fn delays_lookups(region: RegionId, world: &ControlState, directory: &RegionDirectory) -> bool {
+    world.has_grantors()
+        && world.is_automatic(region)
+        && (silent_after(world)..KEY_LEASES_MAX).contains(&directory.silent_nodes.silence_of(region))
+}
+
+/// Whether most nodes of a home region's primary are down or stalled. It may still answer, so only shared connections avoid it.
+pub(super) fn cannot_commit(home: &Region, world: &ControlState, directory: &RegionDirectory) -> bool {
+    let (contacts, late) = (&directory.silent_nodes, silent_after(world));
+    // Only grantors are heard regularly.
+    let is_down = |node: &NodeId| {
+        contacts.is_stalled(*node) || world.grantors.nodes.contains(node) && contacts.silence_of_node(*node) > late
+    };
+    let primaries = home.holders().into_iter().filter(|primary| world.is_automatic(*primary));
+    primaries.filter_map(|primary| directory.location(primary)).any(|location| {
+        let nodes = location.nodes.keys().map(|node| RemoteRoster::number(location.region.0, *node));
+        2 * nodes.filter(is_down).count() > location.nodes.len()
+    })
 }

@@ -1,12 +1,15 @@
 //! One request's wait: when an attempt is interrupted, when the next one is due, and when the request fails.
 
-use super::super::ShardRouter;
+use super::{
+    super::ShardRouter,
+    outages::{cannot_commit, delays_lookups, seems_healthy},
+};
 use crate::{
     backend::{Unavailable, failover_wait::FailoverWait},
     rpc::directory::RegionDirectory,
 };
 use sojourn_core::{Key, Record, RegionId, ShardId};
-use std::{mem::replace, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 use tokio::{
     sync::SemaphorePermit,
     time::{Instant, sleep},
@@ -14,6 +17,9 @@ use tokio::{
 
 /// How long a request waits: longer than a failover with the default lease.
 const WAIT_MAX: Duration = Duration::from_millis(6_500);
+
+/// For how long a request is repeated after an error that no outage explains.
+const UNEXPLAINED_MAX: Duration = Duration::from_secs(1);
 
 const CHECK_EVERY: Duration = Duration::from_millis(40);
 
@@ -31,23 +37,14 @@ pub(super) struct Waiter<'a> {
     directory: &'a RegionDirectory,
     began: Instant,
     permit: Option<SemaphorePermit<'a>>,
-    was_unconfirmed: bool,
+    first_error: Option<Instant>,
 }
 
 impl<'a> Waiter<'a> {
     /// `None` if the request does not wait for failovers.
     pub fn new(route: &'a ShardRouter, shard: ShardId, keys: Vec<&'a Key>) -> Option<Self> {
         let (connection, directory) = (FailoverWait::current()?, &route.host.router.get()?.regions.client()?.directory);
-        Some(Self {
-            route,
-            shard,
-            keys,
-            connection,
-            directory,
-            began: Instant::now(),
-            permit: None,
-            was_unconfirmed: false,
-        })
+        Some(Self { route, shard, keys, connection, directory, began: Instant::now(), permit: None, first_error: None })
     }
 
     /// Repeats a read until it has an answer, or an error that no failover will end.
@@ -100,11 +97,8 @@ impl<'a> Waiter<'a> {
 
     /// Waits until another attempt may succeed, or returns the error.
     pub async fn recover_from(&mut self, error: Unavailable) -> Result<(), Unavailable> {
-        // After an election, other regions take a few round trips to follow the new leader.
-        if matches!(error, Unavailable::NotCopied { .. })
-            && self.directory.silent_nodes.hears_any()
-            && !replace(&mut self.was_unconfirmed, true)
-        {
+        if self.may_pass(&error) && self.began.elapsed() < WAIT_MAX {
+            sleep(CHECK_EVERY).await;
             return self.until_served().await;
         }
         let is_settling = || self.route.host.world().is_some_and(|world| self.route.outages.are_settling(&world));
@@ -117,6 +111,24 @@ impl<'a> Waiter<'a> {
             return Err(error);
         }
         self.until_served().await
+    }
+
+    /// Whether an error is worth another attempt although no outage is known. It may be too early to know, an election may have
+    /// outlasted the timeouts between regions, or this node may have been paused.
+    fn may_pass(&mut self, error: &Unavailable) -> bool {
+        let Some(world) = self.route.host.world() else { return false };
+        let is_recent = self.first_error.get_or_insert_with(Instant::now).elapsed() < UNEXPLAINED_MAX;
+        match *error {
+            Unavailable::HomeAway { region, .. } => {
+                is_recent && seems_healthy(RegionId(region), &world, self.directory) && self.any_outage().is_none()
+            }
+            // A region that has returned confirms nothing while it reconciles, and may be the only other one.
+            Unavailable::NotCopied { .. } => {
+                let is_reconciling = world.members().any(|region| region.diverged && !region.away);
+                (is_recent || is_reconciling && !self.holds_up_others()) && self.directory.silent_nodes.hears_any()
+            }
+            _ => false,
+        }
     }
 
     /// Waits while the keys are known to have no reachable primary.
@@ -164,13 +176,21 @@ impl<'a> Waiter<'a> {
     }
 
     pub fn any_outage(&self) -> Option<RegionId> {
-        self.outage_among(self.route.host.world()?.members().map(|region| region.id))
+        let world = self.route.host.world()?;
+        let regions = || world.members().map(|region| region.id);
+        self.outage_among(regions()).or_else(|| {
+            regions().find(|region| self.connection.is_shared() && delays_lookups(*region, &world, self.directory))
+        })
     }
 
     fn outage_among(&self, homes: impl Iterator<Item = RegionId>) -> Option<RegionId> {
         let world = self.route.host.world()?;
         let mut homes = homes.filter_map(|home| world.regions.get(&home));
-        homes.find(|home| self.route.outages.affect(home, &world, self.directory)).map(|home| home.id)
+        let affected = homes.find(|home| {
+            self.route.outages.affect(home, &world, self.directory)
+                || self.connection.is_shared() && cannot_commit(home, &world, self.directory)
+        });
+        affected.map(|home| home.id)
     }
 
     pub fn has_replica(&self) -> bool {
