@@ -324,6 +324,7 @@ impl Running {
             failover: config.other_regions.failover,
             lease_ms: config.other_regions.lease_ms,
             automatic_failback: true,
+            rehoming: true,
             consistency: sojourn_core::policy::Consistency::Strong,
         };
         let control = gate.as_ref().zip(region_directory.as_ref());

@@ -23,6 +23,19 @@ fn id(name: &str) -> SessionId {
 #[tokio::test]
 async fn sessions_move_while_they_are_used() {
     let [mut na, eu, apac] = Region::start_world([("na", 2), ("eu", 3), ("apac", 1)]).await;
+    for region in [&na, &eu, &apac] {
+        region
+            .change_namespace(
+                DEFAULT_NAMESPACE_NAME,
+                Policy {
+                    database: Some(0),
+                    consistency: sojourn_core::policy::Consistency::Strong,
+                    travel: false,
+                    ..Policy::default()
+                },
+            )
+            .await;
+    }
     let clients = [connect(&na).await, connect(&eu).await, connect(&apac).await];
     no_count_is_lost_and_no_read_goes_back([&na, &eu, &apac], &clients).await;
     what_is_over_does_not_come_back([&na, &eu, &apac], &clients).await;

@@ -2,7 +2,8 @@
 //!
 //! The leader of the home region's shard counts in memory from where a session is used. [`Uses`] is small, halves old
 //! counts, and proposes a move only for a session that is used mostly from one other region. After a move the count
-//! starts over, so each move requires the same number of uses again, and users who are everywhere cause no moves.
+//! starts over, so each move requires the same number of uses again, and users who are everywhere cause no moves. A key
+//! that regions share could still follow each burst, so a second move needs a time in which only one region has used it.
 //!
 //! The move itself is in `state::session_move`.
 
@@ -10,6 +11,9 @@ use crate::{
     ids::{RegionId, Stamp},
     session::{Life, Record, Version},
 };
+
+/// For how long only one region must have used a session that has moved before.
+pub const SOLE_USE_MS: u64 = 60_000;
 
 /// When sessions of a namespace move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,6 +57,15 @@ impl Uses {
         } else {
             self.others -= 1;
         }
+    }
+
+    /// As [`Self::note`], for a session that has moved before. Returns whether only `region` has used it for [`SOLE_USE_MS`].
+    pub fn note_sole(&mut self, region: RegionId, home: RegionId, now: Stamp, policy: &TravelPolicy) -> bool {
+        if self.mostly_from() != Some(region) {
+            *self = Self::default();
+        }
+        self.note(region, home, now, policy);
+        now.saturating_sub(self.halved_at) >= SOLE_USE_MS
     }
 
     /// The other region from which it is used most, if any.

@@ -107,6 +107,7 @@ wire_struct!(ControlState {
     @11 residency,
     @13 grantors,
     @13 admitted,
+    @13 rehomes_by_default,
 });
 wire_struct!(Admitted { name, entrances });
 wire_struct!(Grantors { nodes, since, unsealed, has_older_leases }, may_be_left_out: |grantors| grantors.nodes.is_empty());
@@ -116,7 +117,7 @@ wire_struct!(Acting { region, epoch });
 wire_enum!(Grant { 0 => Lease { ms }, 1 => NoneNeeded });
 
 wire_enum!(ControlCommand {
-    0 => Found { world, @12 consistency },
+    0 => Found { world, @12 consistency, @13 rehoming },
     1 => Join { region, mark, name, entrances, place, voter },
     2 => Amend { region, entrances, place, heirs, voter },
     3 => Drain { region, draining },

@@ -86,6 +86,8 @@ impl Cluster {
                     failover: FailoverMode::Automatic,
                     lease_ms,
                     automatic_failback: true,
+                    // The contract has to know each key's home region.
+                    rehoming: false,
                     consistency,
                 },
                 old_stores: None,

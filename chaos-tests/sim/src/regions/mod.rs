@@ -223,17 +223,20 @@ fn founding(plan: &Plan, rng: &mut StdRng) -> ControlOptions {
     let consistency = plan.consistency();
     // Scenarios choose the moment of a failback themselves.
     let automatic_failback = plan.scene().is_none();
+    let rehoming = plan.scene().is_none() && plan.travels();
     match plan.losses() {
         Losses::Automatic => ControlOptions {
             failover: FailoverMode::Automatic,
             lease_ms: losses::lease_ms(plan, rng),
             automatic_failback,
+            rehoming,
             consistency,
         },
         Losses::Person | Losses::Unmet => ControlOptions {
             failover: FailoverMode::Operator,
             lease_ms: LEASE_MS_DEFAULT,
             automatic_failback,
+            rehoming,
             consistency,
         },
     }

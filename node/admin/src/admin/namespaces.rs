@@ -27,7 +27,8 @@ pub async fn create(node: Node, Body(body): Body<Create>) -> Answer<Created> {
     let Create { namespace: name, settings, password_hash } = body;
     tracing::info!(target: "audit", namespace = name, "creating namespace");
     let consistency = node.namespace(DEFAULT_NAMESPACE_NAME)?.policy.consistency;
-    let policy = changed(Policy { consistency, ..Policy::default() }, &settings, password_hash)?;
+    let travel = node.world().is_some_and(|world| world.rehomes_by_default);
+    let policy = changed(Policy { consistency, travel, ..Policy::default() }, &settings, password_hash)?;
     free_database(&node, &name, &policy).await?;
     match agree(&node, RegionCommand::CreateNamespace { name, policy }).await? {
         RegionOutcome::Namespace(id) => Ok(Json(Created { id: id.0 })),

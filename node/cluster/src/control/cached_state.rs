@@ -215,7 +215,7 @@ mod tests {
 
     fn state() -> ControlState {
         let mut state = ControlState::default();
-        state.apply(ControlCommand::Found { world: 7, consistency: Default::default() });
+        state.apply(ControlCommand::Found { world: 7, consistency: Default::default(), rehoming: false });
         state
     }
 

@@ -167,7 +167,9 @@ impl ControlMember {
         let consistency = if is_known { self.options.consistency } else { Default::default() };
         let is_automatic = self.options.automatic_failback && self.format() >= GRANTORS_SINCE;
         let failback = is_automatic.then_some(ControlCommand::SetFailback { is_automatic });
-        let rest = [ControlCommand::SetFailover { mode, lease_ms }, ControlCommand::Found { world, consistency }];
+        let rehoming = self.options.rehoming && self.format() >= GRANTORS_SINCE;
+        let rest =
+            [ControlCommand::SetFailover { mode, lease_ms }, ControlCommand::Found { world, consistency, rehoming }];
         for command in failback.into_iter().chain(rest) {
             // If the first one failed, the world would be founded with another failover policy than was configured.
             if !self.propose_change(group, command).await {
@@ -348,7 +350,7 @@ mod tests {
             candidates(state, voters).into_values().flat_map(|region| region.nominees).collect()
         };
         let mut state = ControlState::default();
-        state.apply(ControlCommand::Found { world: 7, consistency: Default::default() });
+        state.apply(ControlCommand::Found { world: 7, consistency: Default::default(), rehoming: false });
         let number = |region, node| RemoteRoster::number(RegionId(region), NodeId(node));
         let founders: BTreeSet<NodeId> = [number(0, 1), number(1, 1), number(2, 1)].into();
         assert_eq!(nominees(&state, &founders), founders, "nobody has joined yet");

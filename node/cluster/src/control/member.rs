@@ -51,6 +51,8 @@ pub struct ControlOptions {
     pub lease_ms: u64,
     /// Whether an automatic failover is undone automatically.
     pub automatic_failback: bool,
+    /// Whether namespaces start with rehoming on.
+    pub rehoming: bool,
     /// The consistency of the default namespace.
     pub consistency: sojourn_core::policy::Consistency,
 }

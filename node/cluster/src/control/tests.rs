@@ -112,6 +112,7 @@ impl World {
             failover: self.failover,
             lease_ms: LEASE_MS,
             automatic_failback: false,
+            rehoming: false,
             consistency: Default::default(),
         };
         let (host, controllers) = (node.host.clone(), node.controllers.group());

@@ -9,7 +9,7 @@ use crate::{
     backend::{moving::pins_homes, only},
     shards::Shard,
 };
-use sojourn_core::{Command, Key, Op, Outcome, Refusal, RegionId, Stamp};
+use sojourn_core::{Command, Key, Life, Op, Outcome, Refusal, RegionId, Stamp};
 use sojourn_storage::env::spawn;
 use std::{sync::Weak, time::Duration};
 
@@ -28,6 +28,9 @@ impl SessionRouter {
     /// Counts a use of a session, if this is its home region and its namespace lets sessions follow their users.
     /// Moves the session if that is due.
     pub(crate) fn note_use(&self, now_ms: impl FnOnce() -> Stamp, held: &Shard, from: RegionId, key: &Key) {
+        if from == self.here && !held.use_counts.is_counted(key) {
+            return;
+        }
         let region = self.agreed.machine().now();
         let travels = region.namespaces.get(&key.namespace()).is_some_and(|it| it.policy.travel && !pins_homes(it));
         if !travels {
@@ -37,7 +40,13 @@ impl SessionRouter {
         // Sessions of another home region for which this one only acts stay here. They return when their home region
         // does.
         let Some(record) = sessions.record(key).filter(|record| record.home == self.here) else { return };
-        let Some(to) = held.use_counts.note(key, from, record.home, now_ms()) else { return };
+        // A lock or a short window's counter ends before its move has paid off.
+        if record.life != Life::Live || record.is_brief() {
+            return;
+        }
+        let Some(to) = held.use_counts.note(key, from, (record.home, record.version.home_epoch > 0), now_ms()) else {
+            return;
+        };
         if self.takes_in(to, key)
             && let Ok(room) = self.departures.clone().try_acquire_owned()
         {

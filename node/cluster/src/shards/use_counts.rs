@@ -19,7 +19,7 @@ pub(crate) struct UseCounts {
 impl UseCounts {
     /// Counts a use of a session from region `from`. If the session should move, returns the region to move it to,
     /// and forgets its count.
-    pub fn note(&self, key: &Key, from: RegionId, home: RegionId, now: Stamp) -> Option<RegionId> {
+    pub fn note(&self, key: &Key, from: RegionId, (home, has_moved): (RegionId, bool), now: Stamp) -> Option<RegionId> {
         let policy = TravelPolicy::default();
         let mut known = self.known.lock();
         // A session that is used only at home needs no count.
@@ -30,10 +30,18 @@ impl UseCounts {
             known.clear();
         }
         let uses = known.entry(key.clone()).or_default();
-        uses.note(from, home, now, &policy);
+        if has_moved {
+            uses.note_sole(from, home, now, &policy).then_some(())?;
+        } else {
+            uses.note(from, home, now, &policy);
+        }
         let to = uses.should_move(&policy)?;
         known.remove(key);
         Some(to)
+    }
+
+    pub fn is_counted(&self, key: &Key) -> bool {
+        self.known.lock().contains_key(key)
     }
 
     /// The other region that a session is used from most, as far as that was counted.
@@ -57,7 +65,7 @@ mod tests {
     #[test]
     fn a_session_is_sent_off_once_and_counted_anew() {
         let counts = UseCounts::default();
-        let uses = |from, count: usize| (0..count).filter_map(|_| counts.note(&key(1), from, NA, 1)).count();
+        let uses = |from, count: usize| (0..count).filter_map(|_| counts.note(&key(1), from, (NA, false), 1)).count();
         assert_eq!(uses(NA, 100), 0);
         let needed = usize::from(TravelPolicy::default().uses_min);
         assert_eq!((uses(EU, needed - 1), uses(EU, 1)), (0, 1));
@@ -65,10 +73,23 @@ mod tests {
     }
 
     #[test]
+    fn a_key_that_regions_use_in_bursts_moves_once_and_a_user_again_after_a_minute() {
+        let (counts, mut home, mut moves) = (UseCounts::default(), NA, Vec::new());
+        for second in 0..2_000 {
+            let from = if second < 1_800 { RegionId(second / 20 % 3) } else { NA };
+            if let Some(to) = counts.note(&key(1), from, (home, !moves.is_empty()), 1_000 * u64::from(second)) {
+                home = to;
+                moves.push((second, to));
+            }
+        }
+        assert_eq!(moves, [(27, EU), (1_860, NA)]);
+    }
+
+    #[test]
     fn what_is_counted_is_bounded() {
         let counts = UseCounts::default();
         for number in 0..=COUNTED_MAX {
-            counts.note(&key(number), EU, NA, 1);
+            counts.note(&key(number), EU, (NA, false), 1);
         }
         assert!(counts.known.lock().len() <= COUNTED_MAX);
     }

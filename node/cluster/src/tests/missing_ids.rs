@@ -239,7 +239,7 @@ impl RemoteRegions for Failing {
 /// The metadata of three regions, of which these are being failed over.
 fn with_fenced(regions: &[RegionId]) -> ControlState {
     let mut metadata = ControlState::default();
-    metadata.apply(ControlCommand::Found { world: 7, consistency: Consistency::Local });
+    metadata.apply(ControlCommand::Found { world: 7, consistency: Consistency::Local, rehoming: false });
     for number in 0..3 {
         let (region, name, entrances) = (RegionId(number), format!("r{number}"), [format!("r{number}:1")].into());
         metadata.apply(ControlCommand::Join {

@@ -20,6 +20,8 @@ pub enum ControlCommand {
         world: u128,
         /// The consistency of the default namespace.
         consistency: Consistency,
+        /// See [`ControlState::rehomes_by_default`](super::ControlState::rehomes_by_default).
+        rehoming: bool,
     },
     /// Adds a region, or returns the number of the region with this mark. Answers `Region`.
     Join {

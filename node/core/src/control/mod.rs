@@ -167,6 +167,8 @@ pub struct ControlState {
     pub grantors: Grantors,
     /// The regions that are being added.
     pub admitted: BTreeMap<RegionId, Admitted>,
+    /// Whether namespaces start with rehoming on.
+    pub rehomes_by_default: bool,
 }
 
 /// The region that orders writes, and its epoch.
@@ -210,6 +212,7 @@ impl Default for ControlState {
             residency: Residency::default(),
             grantors: Grantors::default(),
             admitted: BTreeMap::new(),
+            rehomes_by_default: false,
         }
     }
 }
@@ -228,7 +231,7 @@ impl ControlState {
 
     fn change(&mut self, command: ControlCommand) -> Result<ControlOutcome, ControlRefusal> {
         match command {
-            ControlCommand::Found { world, consistency } => self.found(world, consistency)?,
+            ControlCommand::Found { world, consistency, rehoming } => self.found(world, consistency, rehoming)?,
             ControlCommand::Join { region, mark, name, entrances, place, voter } => {
                 return self.join(region, mark, name, entrances, place, voter);
             }

@@ -13,12 +13,19 @@ use std::collections::{BTreeMap, BTreeSet};
 const NAME_BYTES_MAX: usize = 32;
 
 impl ControlState {
-    pub(super) fn found(&mut self, world: u128, consistency: Consistency) -> Result<(), ControlRefusal> {
+    pub(super) fn found(
+        &mut self,
+        world: u128,
+        consistency: Consistency,
+        rehoming: bool,
+    ) -> Result<(), ControlRefusal> {
         if world == 0 || (self.world != 0 && self.world != world) {
             return Err(ControlRefusal::World(self.world));
         }
         if let Some(default) = self.namespaces.get_mut(&DEFAULT_NAMESPACE).filter(|_| self.world == 0) {
             default.policy.consistency = consistency;
+            default.policy.travel |= rehoming;
+            self.rehomes_by_default = rehoming;
         }
         self.world = world;
         Ok(())

@@ -8,7 +8,10 @@ use crate::{NodeId, RegionId};
 /// # Panics
 /// One of these steps is refused.
 pub fn sample_world(mut state: ControlState, names: &[&str], voter: Option<NodeId>) -> ControlState {
-    assert_eq!(state.apply(ControlCommand::Found { world: 7, consistency: Default::default() }), ControlOutcome::Done);
+    assert_eq!(
+        state.apply(ControlCommand::Found { world: 7, consistency: Default::default(), rehoming: false }),
+        ControlOutcome::Done
+    );
     for (number, name) in (0..).zip(names) {
         let (region, mark, name) = (RegionId(number), number.into(), (*name).to_owned());
         let join = ControlCommand::Join { region, mark, name, entrances: [].into(), place: None, voter };

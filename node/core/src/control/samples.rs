@@ -33,7 +33,7 @@ pub fn world(regions: u16) -> ControlState {
 /// A world with a region at each of these places.
 pub fn world_at(places: impl IntoIterator<Item = Option<Coordinates>>) -> ControlState {
     let mut state = ControlState::default();
-    done(&mut state, ControlCommand::Found { world: 7, consistency: Default::default() });
+    done(&mut state, ControlCommand::Found { world: 7, consistency: Default::default(), rehoming: false });
     for (number, place) in (0..).zip(places) {
         assert_eq!(state.apply(join(number, &format!("r{number}"), place)), ControlOutcome::Region(RegionId(number)));
     }

@@ -201,7 +201,7 @@ fn regions_are_told_apart_by_their_mark_and_no_number_or_name_is_used_twice() {
     assert_eq!(state.apply(join(40, "r40", None)), ControlOutcome::Region(RegionId(40)), "numbers need not be close");
     assert!(matches!(state.apply(join(9, "R 9", None)), ControlOutcome::Refused(ControlRefusal::BadRegionName(_))));
     assert_eq!(
-        refused(&mut state, ControlCommand::Found { world: 8, consistency: Default::default() }),
+        refused(&mut state, ControlCommand::Found { world: 8, consistency: Default::default(), rehoming: false }),
         ControlRefusal::World(7)
     );
     assert_eq!(create_namespace(&mut state, "shop", Policy::default()), NamespaceId(1));

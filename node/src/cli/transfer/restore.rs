@@ -242,7 +242,7 @@ fn differs(known: &Namespace, wanted: &Create) -> bool {
 
 /// Whether nobody has changed a namespace since it was created, as `default` in a world that was just founded.
 fn is_untouched(namespace: &Namespace) -> bool {
-    let founded = [Policy::default(), Policy { consistency: Consistency::Strong, ..Policy::default() }];
+    let founded = [Policy::default(), Policy { consistency: Consistency::Strong, travel: true, ..Policy::default() }];
     let is_usual = |setting: &Setting| {
         founded.iter().any(|policy| namespace.settings.get(setting.name) == Some(&(setting.show)(policy)))
     };
@@ -276,9 +276,9 @@ mod tests {
     fn only_namespaces_as_founded_take_the_settings_of_a_backup() {
         let mut namespace = RegionState::default().namespaces[&DEFAULT_NAMESPACE].clone();
         assert!(is_untouched(&Namespace::from(&namespace)));
-        namespace.policy.consistency = Consistency::Strong;
+        (namespace.policy.consistency, namespace.policy.travel) = (Consistency::Strong, true);
         assert!(is_untouched(&Namespace::from(&namespace)));
-        namespace.policy.travel = true;
+        namespace.policy.ack_regions = 1;
         assert!(!is_untouched(&Namespace::from(&namespace)));
         namespace.policy = Policy { password_hash: "hash".to_owned(), ..Policy::default() };
         assert!(!is_untouched(&Namespace::from(&namespace)));

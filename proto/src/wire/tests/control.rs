@@ -25,7 +25,7 @@ fn founding() -> Vec<ControlCommand> {
     let policy = Policy { ack_regions: 1, ..Policy::default() };
     let brought = Namespace { id: NamespaceId(7), name: "blog".into(), policy: Policy::default() };
     let mut commands = vec![
-        ControlCommand::Found { world: u128::MAX, consistency: Default::default() },
+        ControlCommand::Found { world: u128::MAX, consistency: Default::default(), rehoming: false },
         join(0, "na"),
         join(1, "eu"),
         join(2, "apac"),

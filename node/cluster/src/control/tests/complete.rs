@@ -48,6 +48,7 @@ impl World {
                 failover: self.failover,
                 lease_ms: LEASE_MS_DEFAULT,
                 automatic_failback: true,
+                rehoming: false,
                 consistency: Default::default(),
             };
             let control = connector.control(&node, &directory, options);

@@ -134,7 +134,8 @@ impl Reader<'_> {
                 AnswerSource::Leased(version) => (Duration::ZERO, Some(version)),
                 AnswerSource::Elsewhere(answer) => return Ok(shard.extensions.apply(query.key(), answer)),
             };
-            if let Query::Get { key, .. } | Query::GetCopy { key, .. } | Query::GetSince { key, .. } = query {
+            // Not `GetCopy`, with which the scripts of other regions read.
+            if let Query::Get { key, .. } | Query::GetSince { key, .. } = query {
                 leader.note_use(shard, key);
             }
             let answer = aged(self.read_settled(shard, now, query).await?, age);
