@@ -22,8 +22,9 @@ use super::{
 use calls::{Calls, Response};
 use entry::{Context, Entry, Work};
 use order::{Chain, Earlier};
+use sojourn_cluster::backend::failover_wait::FailoverWait;
 use sojourn_core::Answer;
-use std::{collections::VecDeque, future::poll_fn, mem::take, sync::Arc, task::Poll};
+use std::{collections::VecDeque, future::poll_fn, mem::take, sync::Arc, task::Poll, time::Duration};
 use tokio::time::Instant;
 
 /// The most commands in one batch.
@@ -139,12 +140,14 @@ impl Batch {
 
     /// Whether the batch has reached a limit.
     pub fn is_full(&self) -> bool {
-        self.load.iter().zip(self.limits()).any(|(used, max)| *used >= max)
+        let (used, max) = (&self.load, self.limits());
+        used[0] >= max[0] || used[1] >= max[1] || used[2] >= max[2] || used[3] >= max[3]
     }
 
     /// Commands that are in flight leave room for as many again.
     fn limits(&self) -> [usize; 4] {
-        [COMMANDS_MAX, TASKS_MAX, self.reads_max, WRITE_BYTES_MAX].map(|max| max << usize::from(self.since().is_some()))
+        let times = 1 + usize::from(self.since().is_some());
+        [times * COMMANDS_MAX, times * TASKS_MAX, times * self.reads_max, times * WRITE_BYTES_MAX]
     }
 
     /// Adds a planned command. [`Plan::Task`] and [`Plan::Exec`] must not be added, as they run by themselves, and [`Plan::Decide`]
@@ -236,7 +239,12 @@ impl Batch {
                 Work::Reads(own, ..) if entry.footprint.chain.is_none() => {
                     self.calls.read(server, (addresses.collect(), take(own)), true)
                 }
-                Work::Reads(own, ..) => reads.extend(addresses.zip(take(own))),
+                Work::Reads(own, ..) => {
+                    reads.0.reserve(self.waiting + 1);
+                    reads.1.reserve(self.waiting + 1);
+                    reads.0.extend(addresses);
+                    reads.1.append(own);
+                }
                 Work::Task(_, Some(program)) => writes.extend(addresses.zip([program.command()])),
                 Work::Task(task, None) => {
                     addresses.zip(task.take()).for_each(|(address, task)| self.calls.run(address, task))
@@ -245,7 +253,8 @@ impl Batch {
             }
         }
         self.calls.write(server, writes);
-        self.calls.read(server, reads, false);
+        // Without other regions, no answer comes before the rest.
+        self.calls.read(server, reads, !self.has_regions);
     }
 
     fn receive(&mut self, context: &mut std::task::Context<'_>) {
@@ -281,7 +290,9 @@ impl Batch {
     /// Writes the replies of the first commands, as far as they have ended.
     pub fn write_replies(&mut self, server: &Server, session: &mut Session, reply: &mut Reply) {
         let (count, bytes_before) = (self.entries.iter().take_while(|entry| entry.missing == 0).count(), reply.len());
-        note_times(server, session, &self.entries.make_contiguous()[..count]);
+        let ended = &self.entries.make_contiguous()[..count];
+        note_times(server, session, ended);
+        note_blocked(server, session, ended);
         reply.set_protocol(session.protocol);
         for entry in self.entries.drain(..count) {
             self.load.iter_mut().zip(entry.load()).for_each(|(used, less)| *used -= less);
@@ -299,7 +310,8 @@ impl Batch {
         }
         if self.is_empty() {
             self.is_slow = false;
-            self.entries.shrink_to(ENTRIES_KEPT);
+            // A client that pipelines will do so again.
+            self.entries.shrink_to((2 * count).clamp(ENTRIES_KEPT, 4 * ENTRIES_KEPT));
             self.responses.shrink_to(self.entries.capacity());
         }
     }
@@ -315,6 +327,18 @@ fn note_times(server: &Server, session: &Session, entries: &[Entry]) {
         entries.iter().rev().filter(|entry| entry.responses > 0).max_by_key(|entry| entry.took)
     {
         slow_log::note(server, session, about.spec, about.words, key.as_ref(), *took);
+    }
+}
+
+/// The first entry has held up the others. Those that arrived with it are a pipeline, whose client waits for all replies anyway.
+fn note_blocked(server: &Server, session: &Session, entries: &[Entry]) {
+    let [first, .., last] = entries else { return };
+    if first.since == last.since || !FailoverWait::current().is_some_and(|connection| connection.is_shared()) {
+        return;
+    }
+    for entry in entries.iter().rev().take_while(|entry| entry.since != first.since) {
+        session
+            .count_blocked(&server.stats, entry.since.map_or(Duration::ZERO, |since| (since + entry.took).elapsed()));
     }
 }
 

@@ -31,13 +31,14 @@ use futures::FutureExt;
 use sojourn_cluster::backend::failover_wait::FailoverWait;
 use std::{
     io,
+    pin::Pin,
     sync::Arc,
     time::{Duration, Instant},
 };
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     sync::mpsc,
-    time::{sleep, sleep_until, timeout},
+    time::{Sleep, sleep, sleep_until, timeout},
 };
 
 /// How many bytes of replies are collected before they are written to the socket.
@@ -63,6 +64,9 @@ const LEFT_WITHIN: Duration = Duration::from_millis(5);
 /// How long a batch runs before later requests are started beside it: longer than most take within a region.
 const READ_AHEAD_AFTER: Duration = Duration::from_millis(10);
 
+/// Clients write a long pipeline in pieces. Only what arrives this much later is taken for another user's request.
+const PIPELINE_ARRIVES_WITHIN: Duration = Duration::from_millis(50);
+
 /// The most messages written to a subscriber at once.
 const PUSHES_AT_ONCE: usize = 256;
 
@@ -80,6 +84,8 @@ pub struct Connection<S> {
     inbox: mpsc::UnboundedReceiver<Arc<Push>>,
     patience: Patience,
     failover: FailoverWait,
+    /// Kept between requests: postponing a timer is cheaper than starting one.
+    timer: Pin<Box<Sleep>>,
 }
 
 /// Which of the requests that have arrived were run.
@@ -124,6 +130,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
             inbox,
             patience: Patience::default(),
             failover: FailoverWait::default(),
+            timer: Box::pin(sleep(GIVES_UP_AFTER)),
         }
     }
 
@@ -217,15 +224,22 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
                         if run.batch.may_cross_regions() && (run.batch.is_full() || runs_alone(args, run.session)) {
                             return Ok(Ran::Some);
                         }
-                        let mut queued = BytesMut::new();
-                        let watch =
-                            async { Box::pin(watch_for_queued(&mut self.stream, &mut queued, &self.failover)).await };
+                        let (mut queued, mut queued_at) = (BytesMut::new(), None);
+                        let watch = async {
+                            Box::pin(until_queued(&mut self.stream, &mut queued)).await;
+                            self.failover.note_queued();
+                            queued_at = Some(Instant::now());
+                            std::future::pending().await
+                        };
                         tokio::select! {
                             biased;
                             () = run.request(args, Some(now)) => {}
                             () = watch => {}
                         }
                         if !queued.is_empty() {
+                            if let Some(at) = queued_at.filter(|_| self.server.backend.world().is_some()) {
+                                self.session.count_blocked(&self.server.stats, at.elapsed());
+                            }
                             self.server.stats.bytes_in.add(queued.len() as u64);
                             self.input.extend_from_slice(&queued);
                         }
@@ -266,11 +280,11 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
     /// Waits for the requests under way. Those that take long are cancelled if the client hangs up: it has probably
     /// asked another node since, and a write that is still being retried here could be applied after that.
     async fn finish(&mut self) -> Result<(), End> {
-        let Self { stream, input, batch, reply, session, server, failover, .. } = self;
+        let Self { stream, input, batch, reply, session, server, failover, timer, .. } = self;
         let gives_up = async {
-            let first = sleep(GIVES_UP_AFTER);
-            let due = first.deadline();
-            first.await;
+            let due = tokio::time::Instant::now() + GIVES_UP_AFTER;
+            timer.as_mut().reset(due);
+            timer.await;
             until_disconnected(stream, input, &server.stats.bytes_in, failover).await;
             GIVES_UP_AFTER + due.elapsed()
         };
@@ -299,7 +313,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
 
     /// Starts requests as they arrive, and writes replies as they come, until nothing is in flight.
     async fn read_ahead(&mut self) -> Result<(), End> {
-        let (mut has_left, mut ran) = (false, Ok(()));
+        let (mut has_left, mut ran, began) = (false, Ok(()), tokio::time::Instant::now());
         while !self.batch.is_empty() {
             self.tell_changed();
             self.write_out().await?;
@@ -320,7 +334,9 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
                 read = self.stream.read_buf(&mut self.input), if !has_left && self.input.len() < LEFT_BYTES_MAX => match read {
                     Ok(0) | Err(_) => has_left = true,
                     Ok(bytes) => {
-                        self.failover.note_queued();
+                        if began.elapsed() >= PIPELINE_ARRIVES_WITHIN {
+                            self.failover.note_queued();
+                        }
                         self.server.stats.bytes_in.add(bytes as u64);
                     }
                 },
@@ -458,13 +474,12 @@ fn runs_alone(args: Args<'_>, session: &Session) -> bool {
     call::find(args).is_ok_and(|spec| spec.has(flag::BARRIER) || session.transaction.is_some() && spec.name == "exec")
 }
 
-/// Notices a request, or a hang-up, behind one that runs alone. Never completes.
-async fn watch_for_queued(stream: &mut (impl AsyncRead + Unpin), queued: &mut BytesMut, failover: &FailoverWait) {
-    sleep(READ_AHEAD_AFTER).await;
+/// Notices a request, or a hang-up, behind one that runs alone.
+async fn until_queued(stream: &mut (impl AsyncRead + Unpin), queued: &mut BytesMut) {
+    sleep(PIPELINE_ARRIVES_WITHIN).await;
+    while queued.len() < LEFT_BYTES_MAX && matches!(stream.read_buf(queued).now_or_never(), Some(Ok(1..))) {}
     // The next read finds the end of the stream again.
     drop(stream.read_buf(queued).await);
-    failover.note_queued();
-    std::future::pending().await
 }
 
 /// Reads until the client hangs up. Never completes if the client sends more than [`LEFT_BYTES_MAX`] before.

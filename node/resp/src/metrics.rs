@@ -26,6 +26,8 @@ struct Figures {
     large: IntCounterVec,
     crossed: IntCounterVec,
     overwritten: IntCounter,
+    blocked: IntCounter,
+    blocked_time: prometheus::Counter,
 }
 
 impl Figures {
@@ -54,6 +56,11 @@ impl Figures {
                 "Saves of a session that was modified (merged), or deleted or expired (ended), since the client read \
                  it.",
             )?,
+            blocked: IntCounter::new(
+                "resp_blocked_replies_total",
+                "Replies that waited 20 ms or more behind a slower command of their connection.",
+            )?,
+            blocked_time: prometheus::Counter::new("resp_blocked_seconds_total", "Time that those replies waited.")?,
             overwritten: IntCounter::new(
                 "resp_overwritten_fields_total",
                 "Fields that two concurrent saves both changed, so that the last write won.",
@@ -61,14 +68,28 @@ impl Figures {
         })
     }
 
-    fn parts(&self) -> [&dyn Collector; 8] {
-        let Self { server: _, open, connections, commands, bytes, reads, large, crossed, overwritten } = self;
-        [open, connections, commands, bytes, reads, large, crossed, overwritten]
+    fn parts(&self) -> [&dyn Collector; 10] {
+        let Self {
+            server: _,
+            open,
+            connections,
+            commands,
+            bytes,
+            reads,
+            large,
+            crossed,
+            overwritten,
+            blocked,
+            blocked_time,
+        } = self;
+        [open, connections, commands, bytes, reads, large, crossed, overwritten, blocked, blocked_time]
     }
 
     fn take(&self, server: &Server) {
         let (stats, saves) = (&server.stats, &server.saves);
         self.open.set(i64::try_from(server.clients.count()).unwrap_or(i64::MAX));
+        raise(&self.blocked, &stats.blocked_replies);
+        self.blocked_time.inc_by((stats.blocked_ms.total() as f64 / 1e3 - self.blocked_time.get()).max(0.0));
         raise(&self.commands, &stats.commands);
         raise(&self.overwritten, &saves.overwritten);
         for (counter, label, source) in [

@@ -214,6 +214,14 @@ impl Session {
         self.tally.get_or_insert_with(find).2.count(saves);
     }
 
+    /// Counts a reply that has waited behind an earlier command, unless that is no more than local work takes.
+    pub(super) fn count_blocked(&self, stats: &crate::stats::Stats, waited: std::time::Duration) {
+        let ms @ 20.. = sojourn_storage::env::millis(waited) else { return };
+        stats.blocked_replies.add(1);
+        stats.blocked_ms.add(ms);
+        self.tally.iter().for_each(|(.., tally)| tally.count_blocked(ms));
+    }
+
     /// Updates the current namespace if the region's state has changed. The connection ends if its client may no longer hear what
     /// it listens to.
     pub fn refresh(&mut self, region: &Arc<RegionState>) {

@@ -41,6 +41,10 @@ pub struct Stats {
     pub size_refusals: Counter,
     /// Connections that were closed because a reply was too large.
     pub cut_unread: Counter,
+    /// Replies that waited behind a slower command of their connection.
+    pub blocked_replies: Counter,
+    /// The sum of those waits.
+    pub blocked_ms: Counter,
     /// The calls of each command since `CONFIG RESETSTAT`.
     pub per_command: CommandStats,
     /// What took long.

@@ -55,6 +55,8 @@ kinds! {
     AREA_ALONE: "area_alone", "areas";
     SLOW: "slow", "latency", "SojournSlow", "10m", "high p99 latency for @";
     REGION_WAITS: "region_waits", "latency";
+    SHARED_CONNECTION: "shared_connection", "clients";
+    CROSS_SLOT_SCRIPT: "cross_slot_script", "clients";
     BUSY: "busy", "latency", "SojournBusy", "15m", "@ has high CPU usage and needs more nodes";
     NAMESPACE_FULL: "namespace_full", "flood", "SojournNamespaceFull", "0s", "namespace @ is full or almost full";
     FLOOD: "flood", "flood", "SojournSessionFlood", "2m", "the number of @ is growing rapidly";

@@ -1,6 +1,6 @@
 //! Requests that take long, and nodes that have too much to do.
 
-use super::{kinds, namespaces, remedy, thresholds::Thresholds, topic::by_stats};
+use super::{clients, kinds, namespaces, remedy, thresholds::Thresholds, topic::by_stats};
 use sojourn_admin::{Seen, SeenRegion, api::stats::Stats};
 use sojourn_core::policy::{Consistency, Stay};
 use sojourn_gateway::health::Finding;
@@ -26,6 +26,7 @@ pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
             findings.push(kinds::BUSY.warning(name, problem, remedy::join(region)));
         }
         findings.extend(region_waits(region, stats));
+        findings.extend(clients::shared_connection(region, stats));
         findings
     })
 }

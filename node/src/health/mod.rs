@@ -6,6 +6,7 @@
 mod areas;
 mod backups;
 mod certificates;
+mod clients;
 mod clocks;
 mod controllers;
 mod disks;

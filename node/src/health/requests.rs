@@ -1,9 +1,9 @@
 //! Requests that get no answer, whatever the cause.
 
 use super::{
-    disks, kinds, leaders, migrations, nodes, regions, remedy, settings,
+    clients, disks, kinds, leaders, migrations, nodes, regions, remedy, settings,
     thresholds::Thresholds,
-    topic::{Judge, by_troubles},
+    topic::{Judge, by_stats, by_troubles},
 };
 use sojourn_admin::Seen;
 use sojourn_gateway::health::{Cause, Finding, Severity};
@@ -12,6 +12,10 @@ use sojourn_gateway::health::{Cause, Finding, Severity};
 const SECONDS: f64 = 10.0;
 
 pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
+    Some([failures(seen, thresholds)?, by_stats(seen, clients::cross_slot_script)?].concat())
+}
+
+fn failures(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
     by_troubles(seen, |region, stats| {
         let failed = || stats.troubles.values().filter_map(|troubles| troubles.failed.as_ref());
         let (most, count) =

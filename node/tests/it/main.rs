@@ -6,6 +6,7 @@
 
 mod accidents;
 mod ack;
+mod applications;
 mod around;
 mod audit;
 mod availability;

@@ -8,10 +8,11 @@ macro_rules! pages {
 }
 
 /// The URL path and the text of each page.
-pub const PAGES: [(&str, &str); 34] = pages![
+pub const PAGES: [(&str, &str); 35] = pages![
     "runbooks/README.md",
     "runbooks/areas.md",
     "runbooks/certificates.md",
+    "runbooks/clients.md",
     "runbooks/clocks.md",
     "runbooks/controllers.md",
     "runbooks/corruption.md",

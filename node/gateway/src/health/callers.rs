@@ -37,6 +37,10 @@ pub struct CallerLoad {
     pub per_s: f64,
     /// Rate of requests that may create a session.
     pub saves_per_s: f64,
+    /// Rate of replies that waited behind a slower command of their connection.
+    pub blocked_per_s: f64,
+    /// The sum of those waits, in ms per second.
+    pub blocked_ms_per_s: f64,
 }
 
 /// The callers of a node.
@@ -48,14 +52,20 @@ type Who = (IpAddr, Option<Arc<str>>, NamespaceId);
 #[derive(Default)]
 struct Counted {
     tally: Arc<Tally>,
-    samples: VecDeque<(Instant, [u64; 2])>,
+    samples: VecDeque<(Instant, [u64; 4])>,
 }
 
-/// The requests of a caller, and its saves. Connections keep it, so that they need not look for it.
+/// The requests of a caller, its saves, its blocked replies and their waits. Connections keep it, so that they need not look for it.
 #[derive(Debug, Default)]
-pub struct Tally([AtomicU64; 2]);
+pub struct Tally([AtomicU64; 4]);
 
 impl Tally {
+    /// Counts a reply that has waited so long behind another command.
+    pub fn count_blocked(&self, ms: u64) {
+        self.0[2].fetch_add(1, Relaxed);
+        self.0[3].fetch_add(ms, Relaxed);
+    }
+
     /// Counts a request that may begin so many sessions.
     pub fn count(&self, saves: u64) {
         self.0[0].fetch_add(1, Relaxed);
@@ -72,7 +82,7 @@ impl Callers {
         if callers.len() >= CALLERS_MAX && !callers.contains_key(&who) {
             return Arc::default();
         }
-        let new = || Counted { samples: [(Instant::now(), [0; 2])].into(), ..Counted::default() };
+        let new = || Counted { samples: [(Instant::now(), [0; 4])].into(), ..Counted::default() };
         callers.entry(who).or_insert_with(new).tally.clone()
     }
 
@@ -86,15 +96,17 @@ impl Callers {
                 samples.drain(..samples.len().saturating_sub(SAMPLES));
             }
             let (then, before) = samples.front().copied().unwrap_or((now, counts));
-            let rate = |at: usize| ((counts[at] - before[at]) as f64 / (now - then).max(APART).as_secs_f64()).ceil();
+            let rate = |at: usize| (counts[at] - before[at]) as f64 / (now - then).max(APART).as_secs_f64();
             let connections = Arc::strong_count(tally) as u64 - 1;
             loads.extend(region.namespaces.get(namespace).map(|namespace| CallerLoad {
                 address: address.to_string(),
                 user: user.as_deref().map(str::to_owned),
                 namespace: namespace.name.clone(),
                 connections,
-                per_s: rate(0),
-                saves_per_s: rate(1),
+                per_s: rate(0).ceil(),
+                saves_per_s: rate(1).ceil(),
+                blocked_per_s: (10.0 * rate(2)).round() / 10.0,
+                blocked_ms_per_s: rate(3).floor(),
             }));
             connections > 0 || counts != before
         });
@@ -103,7 +115,8 @@ impl Callers {
 }
 
 impl CallerLoad {
-    /// Adds up what the same callers ask of several nodes. Of these it keeps `count` who ask most, in that order, and who saves most.
+    /// Adds up what the same callers ask of several nodes. Of these it keeps `count` who ask most, in that order, who saves most
+    /// and who is blocked most.
     pub fn busiest<'a>(loads: impl Iterator<Item = &'a Self>, count: usize) -> Vec<Self> {
         let mut sums = std::collections::BTreeMap::<_, Self>::new();
         for load in loads {
@@ -111,13 +124,19 @@ impl CallerLoad {
                 sum.connections += load.connections;
                 sum.per_s += load.per_s;
                 sum.saves_per_s += load.saves_per_s;
+                sum.blocked_per_s += load.blocked_per_s;
+                sum.blocked_ms_per_s += load.blocked_ms_per_s;
             };
             sums.entry((&load.address, &load.user, &load.namespace)).and_modify(add).or_insert_with(|| load.clone());
         }
         let mut sums: Vec<Self> = sums.into_values().collect();
         sums.sort_by(|one, other| other.per_s.total_cmp(&one.per_s));
-        let others = sums.split_off(count.min(sums.len())).into_iter().filter(|load| load.saves_per_s > 0.0);
-        sums.extend(others.max_by(|one, other| one.saves_per_s.total_cmp(&other.saves_per_s)));
+        let mut others = sums.split_off(count.min(sums.len()));
+        let rates: [fn(&Self) -> f64; 2] = [|load| load.saves_per_s, |load| load.blocked_per_s];
+        for rate in rates {
+            others.sort_by(|one, other| rate(one).total_cmp(&rate(other)));
+            sums.extend(others.pop_if(|load| rate(load) > 0.0));
+        }
         sums
     }
 }

@@ -11,4 +11,4 @@ pub use alert_history::{Alert, Alerts};
 pub use callers::{CallerLoad, Callers, Tally};
 pub use figures::{Figure, Figures};
 pub use finding::{Finding, Severity};
-pub use symptoms::{Cause, Failed, RefusedSave, Symptoms, Troubles};
+pub use symptoms::{Cause, CrossSlotScript, Failed, RefusedSave, Symptoms, Troubles};

@@ -34,6 +34,20 @@ pub struct Troubles {
     pub refused_save: Option<RefusedSave>,
     /// Requests per second that waited for another region in the last minute, by reason.
     pub region_waits_per_s: BTreeMap<String, f64>,
+    /// The latest script that used keys of several hash slots, if that was in the last five minutes.
+    pub cross_slot_script: Option<CrossSlotScript>,
+}
+
+/// A script that works only while its keys happen to share a shard.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct CrossSlotScript {
+    /// Namespace name.
+    pub namespace: String,
+    /// The SHA-1 of its text.
+    pub sha: String,
+    /// Client address, unless another region sent it.
+    pub address: Option<String>,
 }
 
 /// Requests that failed in the last 10 s.
@@ -88,6 +102,7 @@ pub struct Symptoms {
     /// Why the latest request failed; `None` if its client did not wait any longer.
     failure: Mutex<Option<Unavailable>>,
     refused_save: Mutex<Option<(Instant, NamespaceId, RefusedSave)>>,
+    cross_slot_script: Mutex<Option<(Instant, CrossSlotScript)>>,
 }
 
 impl Symptoms {
@@ -111,6 +126,18 @@ impl Symptoms {
         let (_, namespace, save) =
             self.refused_save.lock().clone().filter(|(at, ..)| at.elapsed() < REFUSAL_TOLD_FOR)?;
         Some(RefusedSave { namespace: region.namespaces.get(&namespace)?.name.clone(), ..save })
+    }
+
+    pub fn note_cross_slot_script(&self, script: CrossSlotScript) {
+        *self.cross_slot_script.lock() = Some((Instant::now(), script));
+    }
+
+    pub fn cross_slot_script(&self) -> Option<CrossSlotScript> {
+        self.cross_slot_script
+            .lock()
+            .clone()
+            .filter(|(at, _)| at.elapsed() < REFUSAL_TOLD_FOR)
+            .map(|(_, script)| script)
     }
 
     /// What is said of so many failed requests.

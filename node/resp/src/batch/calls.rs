@@ -91,7 +91,12 @@ impl Calls {
 
     /// Passes on the responses that have come. Returns whether some were early.
     pub fn poll(&mut self, context: &mut Context<'_>, mut receive: impl FnMut(Address, Response)) -> bool {
-        while let Poll::Ready(Some(responses)) = self.running.poll_next_unpin(context) {
+        if self.running.is_empty() {
+            return false;
+        }
+        while !self.running.is_empty()
+            && let Poll::Ready(Some(responses)) = self.running.poll_next_unpin(context)
+        {
             responses.into_iter().for_each(|(address, response)| receive(address, response));
         }
         // Only the calls above send here, so this needs no waker.

@@ -18,7 +18,8 @@ use sojourn_cluster::{
     backend::{Read, Topology},
     drafting::{Changes, Draft},
 };
-use sojourn_core::{Command, Key, NamespaceId, Projection, ShardId};
+use sojourn_core::{Command, Key, NamespaceId, Projection, ShardId, Slot};
+use sojourn_gateway::health::CrossSlotScript;
 use std::sync::Arc;
 use tokio::runtime::Handle;
 
@@ -61,6 +62,9 @@ pub struct Commands {
     /// The sessions that the client has named for the present script.
     declared: Vec<Key>,
     shard: Option<ShardId>,
+    /// The slot of the present script's first key, and whether it has used another.
+    slot: Option<Slot>,
+    crosses_slots: bool,
     only_reads: bool,
     read_bytes: u64,
     messages: Vec<(NamespaceId, Bytes, Bytes)>,
@@ -82,6 +86,8 @@ impl Commands {
             declared: Vec::new(),
             shard: beside.map(|key| topology.shard_of(key)),
             topology,
+            slot: None,
+            crosses_slots: false,
             only_reads: false,
             has_strayed: false,
             is_remote: false,
@@ -96,7 +102,16 @@ impl Commands {
         self.declared = script.declared().collect();
         self.only_reads = script.only_reads || !script.source.writes;
         let server = Arc::clone(&self.server);
+        (self.slot, self.crosses_slots) = (None, false);
         let ended = server.scripts.interpreters.run(script, self);
+        if let Some(namespace) = self.session.region().namespaces.get(&script.namespace).filter(|_| self.crosses_slots)
+        {
+            server.gate.symptoms().note_cross_slot_script(CrossSlotScript {
+                namespace: namespace.name.clone(),
+                sha: script.source.sha.clone(),
+                address: (!self.is_remote).then(|| self.session.client.peer.ip().to_canonical().to_string()),
+            });
+        }
         self.refusal.clone().map_or(ended, Err)
     }
 
@@ -220,6 +235,7 @@ impl Commands {
     /// Reads sessions that the draft lacks.
     fn fetch(&mut self, keys: Vec<&Key>) -> Result<(), Error> {
         for key in &keys {
+            self.crosses_slots |= *self.slot.get_or_insert(key.slot()) != key.slot();
             let shard = self.topology.shard_of(key);
             if *self.shard.get_or_insert(shard) != shard {
                 return self.refuse(CROSS_SHARD);
