@@ -145,8 +145,6 @@ fn a_partitioned_region_confirms_no_logout_and_blocks_no_login_elsewhere() {
     world.done(&["region", "policy", "--lease", "5m"]);
     wait_for_local_reply(&world, NA, "GET visitor", "$-1");
     assert_eq!(world.answer_at(APAC, "SET session value EX 3600"), "+OK");
-    assert_eq!(world.answer_at(APAC, "SET cart 1"), "+OK");
-    until("na has a replica", || world.answer_at(NA, "GET cart") == "1");
     until("apac holds the longer lease", || {
         let metrics = world.metrics(APAC + 1);
         let mut leases = metrics.lines().filter(|line| line.starts_with("sojourn_lease_remaining_seconds"));
@@ -156,7 +154,6 @@ fn a_partitioned_region_confirms_no_logout_and_blocks_no_login_elsewhere() {
     for link in ["na-apac", "eu-apac"] {
         world.dev(&["wan", "cut", link]).done();
     }
-    later_commands_start_while_one_waits(&world);
     let reply = world.redis_at(APAC, "DEL session");
     assert!(reply.starts_with("-NOREPLICAS"), "{reply}");
     assert_eq!(world.answer_at(NA, "SET visitor value NX EX 3600"), "+OK");
@@ -165,8 +162,16 @@ fn a_partitioned_region_confirms_no_logout_and_blocks_no_login_elsewhere() {
     assert_eq!(world.served_at(APAC, "DEL session"), ":0", "the retry is confirmed");
 }
 
-/// Needs `cart` at home in apac, which has just become unreachable.
-fn later_commands_start_while_one_waits(world: &Cluster) {
+#[test]
+fn later_commands_start_while_one_waits() {
+    // Two regions never fail over by themselves, so a shared connection does not give up early.
+    let world = &crate::spec("na,eu", 1).dev();
+    assert_eq!(world.served_at(EU, "SET cart 1"), "+OK");
+    assert_eq!(world.served_at(NA, "SET own 0"), "+OK");
+    world.wait_for_count(NA, 2);
+    // Any leases from the lookups of these keys are recalled.
+    assert_eq!(world.answer_at(NA, "SET own 0"), "+OK");
+    world.dev(&["stop", "eu"]).done();
     let mut shared = TcpStream::connect(world.at(NA)).expect("connected");
     shared.write_all(b"INCR cart\r\n").expect("written");
     until("it is forwarded", || waits_for(world, NA, "remote_write") > 0);
@@ -176,7 +181,7 @@ fn later_commands_start_while_one_waits(world: &Cluster) {
     assert!(shared.peek(&mut [0]).is_err(), "the first command is still waiting");
     shared.set_nonblocking(false).expect("set");
     let replies = Vec::from_iter(BufReader::new(shared).lines().map(|line| line.expect("a reply")).take(2));
-    assert!(replies[0].starts_with("-CLUSTERDOWN region apac "), "{replies:?}");
+    assert!(replies[0].starts_with("-CLUSTERDOWN region eu "), "{replies:?}");
     assert_eq!(replies[1], "+OK");
 }
 

@@ -53,7 +53,7 @@ fn write_under_leases(world: &Cluster) {
     until("the regions agree", || region(world, eu(0), "apac")["phase"] == "serving");
     // While nodes start, the measured round trips may be too long for this lease.
     until("the lease is accepted", || {
-        world.run(&["region", "policy", "--failover", "automatic", "--lease", "2s"]).code == 0
+        world.run(&["region", "policy", "--failover", "automatic", "--failback", "operator", "--lease", "2s"]).code == 0
     });
     for name in ["na", "eu", "apac"] {
         until("a region writes under leases", || region(world, eu(0), name)["leased"] == true);

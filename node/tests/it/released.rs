@@ -310,6 +310,11 @@ async fn restores(commit: &str, env: fn() -> Env) {
         |said| said.code == 0,
     );
     for (region, area) in [(1, "europe"), (0, "pacific")] {
+        until_found(
+            "the region knows its area",
+            || run(region, &["region", "areas"]),
+            |said| said.out.contains("pacific"),
+        );
         let backup = fixture(&format!("{commit}-{area}.sojourn"));
         run(region, &["restore", backup.to_str().expect("text"), "--accept-revived"]).done();
     }

@@ -50,7 +50,9 @@ fn check_return(
         let earlier = settled.values().filter(|settlement| first_at(settlement.request) <= first_at(last.request));
         earlier.fold(Tally::default(), |sum, settlement| add(sum, settlement.tally))
     };
-    let is_first_round = settled.values().any(|last| sum_until(last) == *reported);
+    // An empty first round leaves no settlement. The second may then find only what the primary has already.
+    let was_empty = *reported == Tally::default() && Tally { already_applied: 0, ..sum } == *reported;
+    let is_first_round = was_empty || settled.values().any(|last| sum_until(last) == *reported);
     // A round that began under an earlier epoch has another origin, and its report is refused.
     let sum_of = |origin| {
         let round = settled.values().filter(|settlement| settlement.request.0 == origin);
