@@ -18,6 +18,9 @@ use tokio::{
 /// How long a request waits: longer than a failover with the default lease.
 const WAIT_MAX: Duration = Duration::from_millis(6_500);
 
+/// The same once the failover has begun, which takes longer on a busy cluster.
+const HANDOVER_WAIT_MAX: Duration = Duration::from_secs(9);
+
 /// For how long a request is repeated after an error that no outage explains.
 const UNEXPLAINED_MAX: Duration = Duration::from_secs(1);
 
@@ -148,7 +151,11 @@ impl<'a> Waiter<'a> {
             return false;
         }
         self.permit = self.permit.take().or_else(|| self.route.outages.waiting.try_acquire().ok());
-        let may_wait = self.permit.is_some() && self.began.elapsed() < WAIT_MAX;
+        let has_begun = self.route.host.world().is_some_and(|world| {
+            world.regions.values().any(|home| home.handover().is_some()) || self.route.outages.are_settling(&world)
+        });
+        let may_wait =
+            self.permit.is_some() && self.began.elapsed() < if has_begun { HANDOVER_WAIT_MAX } else { WAIT_MAX };
         if may_wait {
             sleep(CHECK_EVERY).await;
         }
