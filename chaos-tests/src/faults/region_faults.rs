@@ -161,8 +161,8 @@ fn lose(
             let began = Instant::now();
             fault(stage, at)?;
             let mut save = || traveller.say(&format!("SET {far} kept XX EX 3600"));
-            let first = save()?;
-            if first != Reply::Okay {
+            let first = save();
+            if !matches!(first, Ok(Reply::Okay)) {
                 ensure!(loss == Loss::Partial, "{name}: a request got {first:?} instead of waiting");
                 wait_until("a session of the lost region to be writable", AGREED_MAX, || {
                     matches!(save(), Ok(Reply::Okay))
