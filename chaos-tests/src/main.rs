@@ -28,7 +28,7 @@ enum Commands {
     Migrate(sojourn_chaos_tests::migration::MigrateArgs),
     /// Grows a region node by node while users visit, spreads its sessions, and shrinks it again.
     Scale(sojourn_chaos_tests::scale::ScaleArgs),
-    /// Measures logins, page views and logouts of real web frameworks on three regions, beside Redis.
+    /// Measures real web frameworks in mixed traffic on three regions, beside Redis.
     Sites(sojourn_chaos_tests::sites::SitesArgs),
     /// Replaces the build of a region's nodes one by one while users visit.
     Upgrade(sojourn_chaos_tests::upgrade::UpgradeArgs),

@@ -1,16 +1,21 @@
 //! Installs and starts the applications. Each has `POST /login`, `GET /` and `POST /logout`.
 
+use super::Setup;
 use crate::examples::{copy_from, install_npm, install_pip, start};
 use anyhow::Context;
-use sojourn_test_kit::{Child, Launch, tool};
+use parking_lot::{Condvar, Mutex};
+use sojourn_test_kit::{Child, Launch, Request, Response, tool};
 use std::net::SocketAddr;
 
-/// A web framework with its usual Redis session store.
+/// A PHP process serves one request at a time. So many outlast a failover at 300 requests a second.
+const PHP_WORKERS: usize = 64;
+
+/// A web framework.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Framework {
-    /// express-session with connect-redis.
+    /// express-session.
     Express,
-    /// @fastify/session with connect-redis.
+    /// @fastify/session.
     Fastify,
     /// Sessions in Django's Redis cache.
     Django,
@@ -21,9 +26,6 @@ pub enum Framework {
 }
 
 impl Framework {
-    /// All of them.
-    pub const ALL: [Self; 5] = [Self::Express, Self::Fastify, Self::Django, Self::BetterAuth, Self::Php];
-
     /// Its name in reports.
     pub fn name(self) -> &'static str {
         match self {
@@ -61,29 +63,50 @@ impl Framework {
 }
 
 /// A running application; it ends when this is dropped.
-pub struct Site(Vec<(SocketAddr, Child)>);
+pub struct Site {
+    processes: Vec<(SocketAddr, Child)>,
+    /// As in PHP-FPM, a request goes to a worker that is idle.
+    idle: Mutex<Vec<SocketAddr>>,
+    freed: Condvar,
+}
 
 impl Site {
-    /// Starts it for the store at `redis`. `place` distinguishes its log from those of others.
+    /// Starts it for the store with these nodes. `place` distinguishes its log from those of others.
     ///
     /// # Errors
     /// It cannot be installed, or does not start.
-    pub fn start(framework: Framework, place: &str, redis: SocketAddr) -> anyhow::Result<Self> {
-        // A PHP process serves one request at a time.
-        let processes = if framework == Framework::Php { super::USERS } else { 1 };
-        let launch = |number| framework.launch(format!("{framework:?}-{place}-{number}"));
-        let started =
-            (0..processes).map(|number| start(launch(number)?.variable("REDIS_URL", format!("redis://{redis}"))));
-        started.collect::<anyhow::Result<_>>().map(Self)
+    pub fn start(
+        Setup { framework, connections, .. }: Setup,
+        place: &str,
+        nodes: &[SocketAddr],
+    ) -> anyhow::Result<Self> {
+        let urls = Vec::from_iter(nodes.iter().map(|node| format!("redis://{node}")));
+        let started = (0..if framework == Framework::Php { PHP_WORKERS } else { 1 }).map(|number| {
+            let launch = framework.launch(format!("{framework:?}-{place}-{number}"))?;
+            let launch = launch.variable("REDIS_URL", &urls[0]).variable("SOJOURN_NODES", urls.join(","));
+            start(launch.variable("CONNECTIONS", format!("{connections:?}")))
+        });
+        let processes = started.collect::<anyhow::Result<Vec<_>>>()?;
+        let idle = Mutex::new(processes.iter().map(|(address, _)| *address).collect());
+        Ok(Self { processes, idle, freed: Condvar::new() })
     }
 
-    /// Where the user with this number is served.
-    pub(super) fn address(&self, user: usize) -> SocketAddr {
-        self.0[user % self.0.len()].0
+    pub(super) fn send(&self, request: &Request<'_>) -> anyhow::Result<Response> {
+        if let [(only, _)] = self.processes[..] {
+            return request.send(only);
+        }
+        let mut idle = self.idle.lock();
+        self.freed.wait_while(&mut idle, |idle| idle.is_empty());
+        let worker = idle.pop().context("no idle worker")?;
+        drop(idle);
+        let response = request.send(worker);
+        self.idle.lock().push(worker);
+        self.freed.notify_one();
+        response
     }
 
     /// The end of its first log.
     pub fn tail(&self) -> String {
-        self.0[0].1.tail()
+        self.processes[0].1.tail()
     }
 }

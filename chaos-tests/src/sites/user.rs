@@ -1,14 +1,19 @@
 //! A user with a browser, who checks every answer.
 
-use super::{Site, USERS};
+use super::Site;
 use anyhow::{anyhow, ensure};
 use serde_json::{Value, json};
 use sojourn_test_kit::Request;
-use std::{thread::scope, time::Duration};
+use std::{
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
+    thread::scope,
+    time::Duration,
+};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// See the module's documentation.
+#[derive(Clone)]
 pub struct User {
     number: usize,
     /// That of the last login. It is kept after a logout, as by somebody who has stolen it.
@@ -47,27 +52,34 @@ impl User {
         self.ask(site, "POST", "/logout", "{}").map(drop)
     }
 
+    pub(super) fn expect_no_session(&mut self) {
+        self.is_logged_in = false;
+    }
+
     fn name(&self) -> String {
         format!("user{}", self.number)
     }
 
     fn ask(&self, site: &Site, method: &str, path: &str, json: &str) -> anyhow::Result<(Value, Option<String>)> {
         let request = Request { method, path, cookie: self.cookie.as_deref(), json, timeout: ANSWER_TIMEOUT };
-        let response = request.send(site.address(self.number))?;
+        let response = site.send(&request)?;
         ensure!(response.status == 200, "{method} {path} is answered with {}: {}", response.status, response.body);
         Ok((serde_json::from_str(&response.body)?, response.cookie))
     }
 }
 
-/// Lets all users act at the same time.
+/// Lets so many new users act at the same time, each with its position among them.
 ///
 /// # Errors
 /// The first error of any.
-pub fn with_users<T: Send>(act: impl Fn(User) -> anyhow::Result<T> + Sync) -> anyhow::Result<Vec<T>> {
+pub fn with_users<T: Send>(
+    count: usize,
+    act: impl Fn(usize, User) -> anyhow::Result<T> + Sync,
+) -> anyhow::Result<Vec<T>> {
+    static NEXT: AtomicUsize = AtomicUsize::new(0);
     scope(|scope| {
-        let act = &act;
-        let users =
-            (0..USERS).map(|number| scope.spawn(move || act(User { number, cookie: None, is_logged_in: false })));
+        let (act, new) = (&act, || User { number: NEXT.fetch_add(1, Relaxed), cookie: None, is_logged_in: false });
+        let users = (0..count).map(|position| scope.spawn(move || act(position, new())));
         Vec::from_iter(users).into_iter().map(|user| user.join().map_err(|_| anyhow!("a user panicked"))?).collect()
     })
 }

@@ -3,7 +3,7 @@
 use super::Plan;
 use crate::{
     load::{Going, Keys, Load, Operation, Target, Values, steady, took_ms},
-    sites::set_consistency,
+    sites::configure,
 };
 use sojourn_test_kit::{
     client::{admin::AGREED_MAX, resp::Reply},
@@ -63,9 +63,10 @@ pub(super) fn end(loads: Vec<Going>, due: Range<Instant>) -> anyhow::Result<Vec<
 /// Measures with `consistency = bounded`. In `strong`, the default, a read of another region's session usually asks that region, so it
 /// says nothing about the local replica.
 pub(super) fn with_replica_reads<T>(world: &Cluster, measure: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<T> {
-    set_consistency(world, "bounded")?;
+    // Sessions that are read from another region would move there.
+    configure(world, &[("consistency", "bounded"), ("travel", "false")])?;
     let measured = measure()?;
-    set_consistency(world, "strong")?;
+    configure(world, &[("consistency", "strong")])?;
     Ok(measured)
 }
 

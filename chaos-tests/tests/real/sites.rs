@@ -1,7 +1,7 @@
 //! Users of real web frameworks change their region with every request, 80 ms apart.
 
 use anyhow::Context;
-use sojourn_chaos_tests::sites::{DELAY, Framework, Site, set_consistency, with_users};
+use sojourn_chaos_tests::sites::{DELAY, Setup, Site, with_users};
 use sojourn_test_kit::cluster::{Cluster, Spec};
 
 #[test]
@@ -12,11 +12,11 @@ fn logins_and_logouts_hold_in_all_regions_at_once() -> anyhow::Result<()> {
     }
     let _alone = crate::alone();
     let world = Cluster::start(&Spec { nodes: 1, ..Spec::default() }.in_three_regions(DELAY))?;
-    set_consistency(&world, "strong")?;
-    for framework in Framework::ALL {
-        let sites = world.regions().iter().map(|region| Site::start(framework, region.name(), region.first().resp));
+    // All with the default settings.
+    for setup in Setup::ALL {
+        let sites = world.regions().iter().map(|region| Site::start(setup, region.name(), &region.resp_addresses()));
         let sites = sites.collect::<anyhow::Result<Vec<_>>>()?;
-        let visits = with_users(|mut user| {
+        let visits = with_users(30, |_, mut user| {
             for first in 0..sites.len() {
                 let site = |step: usize| &sites[(first + step) % sites.len()];
                 user.log_in(site(0))?;
@@ -26,8 +26,7 @@ fn logins_and_logouts_hold_in_all_regions_at_once() -> anyhow::Result<()> {
             }
             Ok(())
         });
-        visits
-            .with_context(|| format!("{}: {}", framework.name(), sites.iter().map(Site::tail).collect::<String>()))?;
+        visits.with_context(|| format!("{setup}: {}", sites.iter().map(Site::tail).collect::<String>()))?;
     }
     Ok(())
 }

@@ -4,8 +4,9 @@ import { betterAuth } from "better-auth";
 import { memoryAdapter } from "better-auth/adapters/memory";
 import { fromNodeHeaders } from "better-auth/node";
 import express from "express";
-import { announce, client, port, secret } from "./common.js";
+import { announce, connect, port, secret } from "./common.js";
 
+const client = await connect();
 const auth = betterAuth({
   baseURL: `http://127.0.0.1:${port}`,
   secret,

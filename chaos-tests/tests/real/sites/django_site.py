@@ -12,7 +12,12 @@ from django.urls import path
 
 settings.configure(
     ALLOWED_HOSTS=["127.0.0.1"],
-    CACHES={"default": {"BACKEND": "django.core.cache.backends.redis.RedisCache", "LOCATION": os.environ["REDIS_URL"]}},
+    CACHES={
+        "default": {
+            "BACKEND": "django.core.cache.backends.redis.RedisCache",
+            "LOCATION": os.environ["REDIS_URL"] + "?socket_timeout=10",
+        }
+    },
     MIDDLEWARE=["django.contrib.sessions.middleware.SessionMiddleware"],
     ROOT_URLCONF=__name__,
     SECRET_KEY="a secret of the tests",
@@ -42,7 +47,7 @@ class Server(WSGIServer):
     """Keeps its threads, as production servers do: Django has a Redis connection for each."""
 
     request_queue_size = 128
-    threads = ThreadPoolExecutor(32)
+    threads = ThreadPoolExecutor(64)
 
     def process_request(self, request, client_address):
         self.threads.submit(self.serve_one, request, client_address)

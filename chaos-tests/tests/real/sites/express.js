@@ -1,12 +1,11 @@
-// express-session with connect-redis.
+// express-session with the Node package or connect-redis.
 
-import { RedisStore } from "connect-redis";
 import express from "express";
 import session from "express-session";
-import { announce, client, port, secret } from "./common.js";
+import { announce, openStore, port, secret } from "./common.js";
 
 const app = express();
-app.use(express.json(), session({ store: new RedisStore({ client }), secret, resave: false, saveUninitialized: false }));
+app.use(express.json(), session({ store: await openStore(), secret, resave: false, saveUninitialized: false }));
 
 app.get("/", (request, response) => response.json({ user: request.session.user ?? null }));
 

@@ -1,15 +1,14 @@
-// @fastify/session with connect-redis. By default it saves the session on every page view.
+// @fastify/session with the Node package or connect-redis. By default it saves the session on every page view.
 // Versions from 11.2 need a store with `compareAndSet`, which connect-redis lacks.
 
 import cookie from "@fastify/cookie";
 import session from "@fastify/session";
-import { RedisStore } from "connect-redis";
 import fastify from "fastify";
-import { announce, client, port, secret } from "./common.js";
+import { announce, openStore, port, secret } from "./common.js";
 
 const app = fastify();
 app.register(cookie);
-app.register(session, { store: new RedisStore({ client }), secret, saveUninitialized: false, cookie: { secure: false } });
+app.register(session, { store: await openStore(), secret, saveUninitialized: false, cookie: { secure: false } });
 
 app.get("/", async (request) => ({ user: request.session.get("user") ?? null }));
 
