@@ -18,9 +18,14 @@ use super::{
     Engine, KEY_FIRST_BYTE_MAX, Replacement, Row, Rows, View, Visit,
     corruption::{checked, io_error},
     preflight,
+    upkeep::Upkeep,
 };
 use crate::{env::CorruptionAlarm, log::GroupId};
-use fjall::{Database, Keyspace, KeyspaceCreateOptions, KvSeparationOptions, PersistMode, Readable, Snapshot};
+use fjall::{
+    AbstractTree, CompressionType, Database, Keyspace, KeyspaceCreateOptions, KvSeparationOptions, PersistMode,
+    Readable, SeqNo, Snapshot,
+    config::{BlockSizePolicy, CompressionPolicy},
+};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::{
@@ -39,7 +44,8 @@ pub struct FjallEngine {
 struct Inner {
     directory: PathBuf,
     alarm: CorruptionAlarm,
-    state: Mutex<Files>,
+    state: Arc<Mutex<Files>>,
+    upkeep: Arc<Upkeep>,
     /// The directories of generations that were replaced. fjall removes each once nothing uses it.
     replaced: Mutex<Vec<PathBuf>>,
 }
@@ -70,6 +76,14 @@ struct InUse {
 struct Generation {
     number: u64,
     keyspace: Keyspace,
+    /// Shared by its clones, so that it shows whether a view may need earlier versions of the tree.
+    users: Arc<()>,
+}
+
+impl Generation {
+    fn new(number: u64, keyspace: Keyspace) -> Self {
+        Self { number, keyspace, users: Arc::default() }
+    }
 }
 
 /// The row that is written last and marks a generation as complete.
@@ -97,6 +111,9 @@ const LOCK_FILE: &str = "lock";
 /// Values of at least this size are stored outside the tree, so that compaction does not rewrite them.
 const APART_BYTES_MIN: u32 = 1024;
 
+/// Rows are compressed in blocks of this size. Larger ones compress better, but a read decompresses a whole one.
+const BLOCK_BYTES: u32 = 16 << 10;
+
 fn name(group: GroupId, number: u64) -> String {
     format!("group-{group}-{number}")
 }
@@ -106,8 +123,11 @@ fn parse(name: &str) -> Option<(GroupId, u64)> {
     Some((group.parse().ok()?, number.parse().ok()?))
 }
 
+/// fjall stores these with a new keyspace. One of an earlier release keeps its own until its group is replaced.
 fn options() -> KeyspaceCreateOptions {
     KeyspaceCreateOptions::default()
+        .data_block_compression_policy(CompressionPolicy::all(CompressionType::Lz4))
+        .data_block_size_policy(BlockSizePolicy::all(BLOCK_BYTES))
         .with_kv_separation(Some(KvSeparationOptions::default().separation_threshold(APART_BYTES_MIN)))
 }
 
@@ -117,9 +137,14 @@ impl FjallEngine {
     /// # Errors
     /// fjall's error: another process uses the database, or it is damaged.
     pub fn open(directory: &Path, alarm: CorruptionAlarm) -> io::Result<Self> {
-        let state = Mutex::new(Files::Open(checked(&alarm, || Open::at(directory))?));
+        let state = Arc::new(Mutex::new(Files::Open(checked(&alarm, || Open::at(directory))?)));
+        let files = state.clone();
+        let upkeep = Upkeep::new(move |upkeep, group| match &*files.lock() {
+            Files::Open(open) => open.tidy(upkeep, group),
+            Files::Shut | Files::Closed => true,
+        });
         let (directory, replaced) = (directory.to_owned(), Mutex::default());
-        Ok(Self { inner: Arc::new(Inner { directory, alarm, state, replaced }) })
+        Ok(Self { inner: Arc::new(Inner { directory, alarm, state, upkeep, replaced }) })
     }
 }
 
@@ -147,7 +172,7 @@ impl Open {
             let complete = keyspace.contains_key(MARK)?;
             let newest = groups.get(&group).is_none_or(|other| other.number < number);
             let loser = match (complete, newest) {
-                (true, true) => groups.insert(group, Generation { number, keyspace }).map(|old| old.keyspace),
+                (true, true) => groups.insert(group, Generation::new(number, keyspace)).map(|old| old.keyspace),
                 (true, false) | (false, _) => Some(keyspace),
             };
             leftovers.extend(loser);
@@ -156,9 +181,36 @@ impl Open {
         Ok(Self { database, groups, users: Arc::default() })
     }
 
+    /// Deletes the files that compactions have replaced. Returns whether none is left, and no compaction is running.
+    ///
+    /// fjall does that when it rotates a memtable, which ingestion never does, and else only after the next compaction. The caller's
+    /// lock keeps new views from being opened meanwhile.
+    fn tidy(&self, upkeep: &Upkeep, group: GroupId) -> bool {
+        let is_idle = self.database.active_compactions() == 0;
+        let Some(Generation { keyspace, users, .. }) = self.groups.get(&group) else { return true };
+        if keyspace.tree.version_free_list_len() == 0 {
+            return is_idle;
+        }
+        if Arc::strong_count(users) > 1 {
+            return false;
+        }
+        upkeep.hold(keyspace.path());
+        if let Err(error) = keyspace.tree.get_version_history_lock().maintenance(keyspace.path(), SeqNo::MAX) {
+            tracing::warn!(group, %error, "cannot delete obsolete files of the storage engine");
+        }
+        is_idle
+    }
+
     /// Whether fjall still compacts. It refuses to persist its journal once its background thread has ended.
     fn compacts(&self) -> bool {
         !matches!(self.database.persist(PersistMode::Buffer), Err(::fjall::Error::Poisoned))
+    }
+}
+
+impl Drop for Inner {
+    /// The upkeep may go on for a moment, and must not keep the directory locked.
+    fn drop(&mut self) {
+        *self.state.lock() = Files::Closed;
     }
 }
 
@@ -210,6 +262,7 @@ impl Inner {
             Some(generation) => (generation.clone(), None),
             None => (create(&used.database, group, 0)?, Some((MARK.to_vec(), Some(Vec::new())))),
         };
+        let _watched = self.upkeep.watch(group, generation.keyspace.path());
         ingest(&generation.keyspace, rows.chain(mark))?;
         self.take_over(group, generation);
         Ok(())
@@ -218,7 +271,7 @@ impl Inner {
 
 fn create(database: &Database, group: GroupId, number: u64) -> io::Result<Generation> {
     let keyspace = database.keyspace(&name(group, number), options).map_err(io_error)?;
-    Ok(Generation { number, keyspace })
+    Ok(Generation::new(number, keyspace))
 }
 
 /// Deletes a keyspace, and then writes a row to one that stays.
@@ -288,7 +341,7 @@ impl Engine for FjallEngine {
     fn has_remains(&self) -> bool {
         let mut replaced = self.inner.replaced.lock();
         replaced.retain(|directory| directory.exists());
-        !replaced.is_empty()
+        !replaced.is_empty() || self.inner.upkeep.holds_deleted()
     }
 
     fn close(&self) {
@@ -327,16 +380,19 @@ impl FjallReplacement {
     fn flush(&mut self) -> io::Result<()> {
         self.bytes = 0;
         let rows = std::mem::take(&mut self.rows);
-        self.generation.as_ref().map_or(Ok(()), |generation| ingest(&generation.keyspace, rows))
+        let Some(Generation { keyspace, .. }) = &self.generation else { return Ok(()) };
+        let _watched = self.inner.upkeep.watch(self.group, keyspace.path());
+        ingest(keyspace, rows)
     }
 
     fn commit(&mut self) -> io::Result<()> {
         self.rows.push((MARK.to_vec(), Some(Vec::new())));
         self.flush()?;
         let Some(generation) = self.generation.take() else { return Ok(()) };
-        let old = self.inner.take_over(self.group, generation);
-        self.inner.replaced.lock().extend(old.iter().map(|old| old.keyspace.path().to_owned()));
-        old.map_or(Ok(()), |old| delete(&self.used.database, old.keyspace))
+        let Some(old) = self.inner.take_over(self.group, generation) else { return Ok(()) };
+        self.inner.replaced.lock().push(old.keyspace.path().to_owned());
+        self.inner.upkeep.hold(old.keyspace.path());
+        delete(&self.used.database, old.keyspace)
     }
 }
 
@@ -364,100 +420,4 @@ impl Drop for FjallReplacement {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use futures::executor::block_on;
-    use std::{
-        thread::sleep,
-        time::{Duration, Instant},
-    };
-
-    const GROUP: GroupId = 3;
-
-    fn write(engine: &FjallEngine, number: u32) {
-        let rows = (0..50_u32).map(|row| (row.to_be_bytes().to_vec(), Some(number.to_be_bytes().to_vec())));
-        block_on(engine.write(GROUP, rows.collect())).expect("written");
-    }
-
-    fn compacts(engine: &FjallEngine) -> bool {
-        matches!(&*engine.inner.state.lock(), Files::Open(open) if open.compacts())
-    }
-
-    fn tables(engine: &FjallEngine) -> usize {
-        engine.inner.look(GROUP).expect("open").generation.expect("written").keyspace.table_count()
-    }
-
-    fn until(what: &str, mut holds: impl FnMut() -> bool) {
-        let began = Instant::now();
-        while !holds() {
-            assert!(began.elapsed() < Duration::from_secs(60), "{what}");
-            sleep(Duration::from_millis(5));
-        }
-    }
-
-    #[test]
-    fn it_compacts_again_after_a_compaction_has_failed() {
-        let directory = tempfile::tempdir().expect("a directory");
-        let engine = FjallEngine::open(directory.path(), CorruptionAlarm::default()).expect("an engine");
-        // The first table is moved to the last level; the fourth one after it starts a compaction.
-        write(&engine, 0);
-        let unmoved = || engine.inner.look(GROUP).expect("open").generation.expect("written").keyspace.l0_table_count();
-        until("the first table is moved", || unmoved() == 0);
-        (1..4).for_each(|number| write(&engine, number));
-        let keyspaces = fs::read_dir(directory.path().join("keyspaces")).expect("keyspaces");
-        let tables_in = keyspaces.map(|entry| entry.expect("an entry").path().join("tables"));
-        let tables_in = tables_in.filter(|path| path.read_dir().is_ok_and(|mut files| files.next().is_some()));
-        let tables_in = tables_in.last().expect("the group's tables");
-        // What has the name of a compaction's new table makes it fail, as a full disk does.
-        let names =
-            tables_in.read_dir().expect("tables").filter_map(|entry| entry.ok()?.file_name().into_string().ok());
-        let last: u32 = names.filter_map(|name| name.parse().ok()).max().expect("a number");
-        let obstacles: Vec<PathBuf> = (last + 2..last + 9).map(|next| tables_in.join(next.to_string())).collect();
-        obstacles.iter().for_each(|path| fs::create_dir(path).expect("created"));
-        write(&engine, 4);
-        until("a compaction fails", || !compacts(&engine));
-        obstacles.iter().for_each(|path| fs::remove_dir(path).expect("removed"));
-
-        let view = engine.view(GROUP).expect("a view");
-        write(&engine, 5);
-        assert!(!compacts(&engine), "a view is in use");
-        drop(view);
-        (6..60).for_each(|number| write(&engine, number));
-        assert!(compacts(&engine));
-        until("tables are merged", || tables(&engine) < 10);
-        let read = engine.read(GROUP, &[7_u32.to_be_bytes().to_vec()]).expect("read");
-        assert_eq!(read, [Some(59_u32.to_be_bytes().to_vec())]);
-    }
-
-    #[test]
-    fn a_replacement_outlasts_restarts_after_one_was_given_up() {
-        let directory = tempfile::tempdir().expect("a directory");
-        let run = |work: &dyn Fn(&FjallEngine)| {
-            let engine = FjallEngine::open(directory.path(), CorruptionAlarm::default()).expect("an engine");
-            work(&engine);
-            engine.close();
-        };
-        let begin = |engine: &FjallEngine| {
-            let mut replacement = engine.replace(GROUP).expect("a replacement");
-            replacement.put(b"key", b"installed").expect("written");
-            replacement
-        };
-        run(&|engine| {
-            write(engine, 1);
-            (0..3).for_each(|_attempt| drop(begin(engine)));
-        });
-        run(&|engine| block_on(begin(engine).commit()).expect("committed"));
-        run(&|engine| assert_eq!(engine.read(GROUP, &[b"key".to_vec()]).expect("read"), [Some(b"installed".to_vec())]));
-    }
-
-    #[test]
-    fn a_directory_without_its_lock_file_opens() {
-        let directory = tempfile::tempdir().expect("a directory");
-        let engine = FjallEngine::open(directory.path(), CorruptionAlarm::default()).expect("an engine");
-        write(&engine, 1);
-        engine.close();
-        fs::remove_file(directory.path().join(LOCK_FILE)).expect("a lock file");
-        let engine = FjallEngine::open(directory.path(), CorruptionAlarm::default()).expect("the data is whole");
-        assert_eq!(tables(&engine), 1);
-    }
-}
+mod tests;

@@ -14,6 +14,7 @@ mod preflight;
 mod readers;
 #[cfg(test)]
 mod tests;
+mod upkeep;
 
 pub use corruption::is_reading_files;
 pub use files::FileEngine;
