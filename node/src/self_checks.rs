@@ -15,6 +15,9 @@ use std::{sync::Arc, time::Duration};
 /// How often memory is measured.
 const MEASURE_EVERY: Duration = Duration::from_millis(200);
 
+/// The limit is read once in so many measurements, because that takes some forty system calls.
+const STEPS_PER_LIMIT: u32 = 5;
+
 /// The pause between two scrubs. The first begins when the node is ready.
 const SCRUB_PAUSE: Duration = Duration::from_secs(60 * 60);
 
@@ -56,6 +59,7 @@ pub fn start(node: &RegionNode, config: &NodeConfig, registry: &Registry) -> any
         limit,
         full,
         corrupt,
+        steps: 0,
     });
     Ok(())
 }
@@ -70,6 +74,7 @@ struct MemoryCheck {
     limit: IntGauge,
     full: IntGauge,
     corrupt: IntGauge,
+    steps: u32,
 }
 
 impl Controller for MemoryCheck {
@@ -81,13 +86,18 @@ impl Controller for MemoryCheck {
 
     async fn step(&mut self) -> StepResult {
         // A container can be resized while it runs.
-        let limit_bytes = machine_memory_bytes().min(self.configured_bytes);
-        self.guard.set_limit(limit_bytes);
-        self.limit.set(limit_bytes.cast_signed());
-        if self.guard.is_tight(memory_bytes()) {
-            return_freed_memory();
+        if self.steps == 0 {
+            let limit_bytes = machine_memory_bytes().min(self.configured_bytes);
+            self.guard.set_limit(limit_bytes);
+            self.limit.set(limit_bytes.cast_signed());
         }
-        self.full.set(self.guard.check(&self.store, &self.storage, memory_bytes()).into());
+        self.steps = (self.steps + 1) % STEPS_PER_LIMIT;
+        let mut used_bytes = memory_bytes();
+        if self.guard.is_tight(used_bytes) {
+            return_freed_memory();
+            used_bytes = memory_bytes();
+        }
+        self.full.set(self.guard.check(&self.store, &self.storage, used_bytes).into());
         self.corrupt.set(self.host.env().corruption.reason().is_some().into());
         Ok(Next::Scheduled)
     }

@@ -28,7 +28,7 @@ use std::{
 use tokio::time::{Interval, MissedTickBehavior};
 
 /// How often it is looked what is due.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const LOOK_EVERY: Duration = Duration::from_millis(240);
 
 /// How long sessions are copied before it is looked again.
 const COPY_FOR: Duration = Duration::from_secs(1);
@@ -61,7 +61,8 @@ pub(crate) struct MigrationDriver {
 
 impl MigrationDriver {
     pub fn new(mover: Weak<SessionMover>) -> Self {
-        let mut ticks = tokio::time::interval(LOOK_EVERY);
+        let mut ticks =
+            tokio::time::interval_at(sojourn_storage::env::on_timer_grid(tokio::time::Instant::now()), LOOK_EVERY);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Self { mover, ticks }
     }

@@ -53,7 +53,8 @@ async fn accept_all(
         tracing::warn!(%error, "cannot register the Redis listener's metrics");
     }
     let mut connections = JoinSet::new();
-    let mut looks = tokio::time::interval(pauses::LOOK_EVERY);
+    let mut looks =
+        tokio::time::interval_at(sojourn_storage::env::on_timer_grid(tokio::time::Instant::now()), pauses::LOOK_EVERY);
     loop {
         tokio::select! {
             biased;

@@ -11,7 +11,7 @@ use std::{
 };
 
 /// How often [`Pauses::look`] is called.
-pub const LOOK_EVERY: Duration = Duration::from_millis(250);
+pub const LOOK_EVERY: Duration = Duration::from_millis(240);
 
 /// Shorter pauses are ignored, since clients rarely give up that soon.
 const PAUSE_MS_MIN: u64 = 1_000;

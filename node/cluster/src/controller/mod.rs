@@ -66,7 +66,7 @@ impl Schedule {
         }
     }
 
-    /// The same, and at the latest `pause` after the previous step.
+    /// The same, and `pause` after the previous step, give or take 20 ms.
     pub fn every(pause: Duration) -> Self {
         Self { pause: Some(pause), ..Self::when_woken() }
     }

@@ -3,14 +3,14 @@
 use super::{Controller, ControllerHealth, Next, Schedule};
 use futures::future::join;
 use parking_lot::Mutex;
-use sojourn_storage::env::spawn;
+use sojourn_storage::env::{end_of_pause, spawn};
 use std::sync::{
     Arc, Weak,
     atomic::{AtomicBool, Ordering},
 };
 use tokio::{
     task::AbortHandle,
-    time::{sleep, timeout},
+    time::{sleep, timeout, timeout_at},
 };
 
 /// Owns the tasks of a node's controllers. Dropping it cancels them.
@@ -116,7 +116,10 @@ impl ControllerGroup {
             match (next, schedule.pause) {
                 (Next::Done, _) => return,
                 (Next::Now, _) => {}
-                (Next::Within(pause), _) | (Next::Scheduled, Some(pause)) => {
+                (Next::Scheduled, Some(pause)) => {
+                    let _woken = timeout_at(end_of_pause(pause), controller.wake()).await;
+                }
+                (Next::Within(pause), _) => {
                     let _woken = timeout(pause, controller.wake()).await;
                 }
                 (Next::WhenWoken, _) | (Next::Scheduled, None) => controller.wake().await,

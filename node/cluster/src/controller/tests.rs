@@ -68,7 +68,10 @@ async fn an_event_ends_a_pause_but_not_a_backoff() {
     sleep(13 * SECOND).await;
     group.stop();
     sleep(60 * SECOND).await;
-    assert_eq!(Vec::from_iter(probe.steps.lock().iter().map(|at| (*at - began).as_secs())), [10, 12, 15, 25]);
+    assert_eq!(
+        Vec::from_iter(probe.steps.lock().iter().map(|at| (*at - began + SECOND / 10).as_secs())),
+        [10, 12, 15, 25]
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -25,8 +25,8 @@ use parking_lot::Mutex;
 use sojourn_core::{Bug, NodeId};
 use sojourn_storage::{
     engine::{Engine, KEY_FIRST_BYTE_MAX, blocking},
-    env::{Env, GivingWay, tasks::halt},
-    log::{GroupId, GroupLog},
+    env::{Env, tasks::halt},
+    log::{GroupId, GroupLog, Pacer},
 };
 use std::{
     io, iter,
@@ -61,6 +61,7 @@ pub(super) struct Checkpointer<M> {
     engine: Arc<dyn Engine>,
     group: GroupId,
     log: GroupLog,
+    pacer: Pacer,
     options: GroupOptions,
     machine: Arc<M>,
     outgoing: Arc<SnapshotSender>,
@@ -114,6 +115,7 @@ impl<M: Machine> Checkpointer<M> {
             engine: engine.clone(),
             group,
             log: log.group(group),
+            pacer: log.pacer(),
             options: options.clone(),
             machine,
             outgoing: Arc::new(outgoing),
@@ -362,7 +364,7 @@ impl<M: Machine> Checkpointer<M> {
         if self.stopping.load(Relaxed) {
             return Err(io::Error::new(io::ErrorKind::BrokenPipe, "the replica has stopped"));
         }
-        let mut giving_way = GivingWay::new(&self.env);
+        let mut pacer = self.pacer.clone();
         let read = blocking(&self.env, "engine-install", async move {
             let mut rows = SnapshotReader::open(&source)?;
             let meta = rows.meta().clone();
@@ -370,7 +372,7 @@ impl<M: Machine> Checkpointer<M> {
             replacement.put(POSITION_KEY, &encode_position(&meta)?)?;
             replacement.put(PAST_KEY, &past)?;
             rows.each(&mut |key, value| {
-                giving_way.step();
+                pacer.pass(key.len() + value.len());
                 replacement.put(key, value)?;
                 if key < M::Loading::KEY_END { loading.take(key, value) } else { Ok(()) }
             })?;

@@ -104,7 +104,7 @@ impl<M: Machine> RunningGroup<M> {
             vote_history,
             reversions,
             confirms_by_position: env.planted_bugs.has(Bug::ReadsConfirmedByPosition),
-            incoming: Mutex::new(SnapshotReceiver::new(env, snapshots)),
+            incoming: Mutex::new(SnapshotReceiver::new(env, log.pacer(), snapshots)),
             append_gate: Arc::default(),
             log,
             log_times,

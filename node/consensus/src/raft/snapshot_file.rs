@@ -9,19 +9,24 @@ use super::{
 use bytes::Buf;
 use sojourn_storage::{
     engine::{Visit, blocking},
-    env::{Disk, DiskFile, Env, GivingWay},
+    env::{Disk, DiskFile, Env},
 };
 use std::{
     io,
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
 
 /// The size of the buffers for writing and reading.
 const GATHER_BYTES: usize = 256 << 10;
 
 /// How many bytes are written between two syncs. Syncing much at once would delay the syncs of the log.
-pub(super) const SYNC_BYTES: u64 = 4 << 20;
+pub(super) const SYNC_BYTES: u64 = 1 << 20;
+
+/// A deleted file is freed in steps of this size, with this pause after each.
+const FREE_BYTES: u64 = 4 << 20;
+const FREE_PAUSE: Duration = Duration::from_millis(5);
 
 const CHECKSUM_BYTES: u64 = 4;
 
@@ -55,13 +60,14 @@ impl SnapshotFile {
     ///
     /// # Errors
     /// The error of the disk.
-    pub fn remove(self, mut giving_way: GivingWay) -> io::Result<()> {
+    pub async fn remove(self, env: &Env) -> io::Result<()> {
         remove_if_present(&*self.disk, &self.path)?;
         // A file system that frees a large file at once holds up all syncs meanwhile: 0.2 s for 256 MiB on ext4 with `discard`.
         if Arc::strong_count(&self.file) == 1 {
-            for steps in (1..self.length / SYNC_BYTES).rev() {
-                self.file.set_length(steps * SYNC_BYTES)?;
-                giving_way.step();
+            for steps in (1..self.length / FREE_BYTES).rev() {
+                self.file.set_length(steps * FREE_BYTES)?;
+                self.file.sync().await?;
+                env.spawn.pause(FREE_PAUSE);
             }
         }
         Ok(())
@@ -264,15 +270,15 @@ mod tests {
         let path = directory.path().join("snapshot");
         let create = || {
             let outside = env.disk.open(&path, true).expect("created");
-            outside.set_length(5 * SYNC_BYTES).expect("room");
+            outside.set_length(5 * FREE_BYTES).expect("room");
             (SnapshotFile::open(&env.disk, &path).expect("there"), outside)
         };
         let (file, outside) = create();
-        file.remove(GivingWay::new(&env)).expect("removed");
-        assert_eq!((path.exists(), outside.length().expect("open")), (false, SYNC_BYTES));
+        file.remove(&env).await.expect("removed");
+        assert_eq!((path.exists(), outside.length().expect("open")), (false, FREE_BYTES));
 
         let (file, _) = create();
-        file.clone().remove(GivingWay::new(&env)).expect("removed");
-        assert_eq!((path.exists(), file.read(4 * SYNC_BYTES, 10).expect("open").len()), (false, 10));
+        file.clone().remove(&env).await.expect("removed");
+        assert_eq!((path.exists(), file.read(4 * FREE_BYTES, 10).expect("open").len()), (false, 10));
     }
 }

@@ -9,13 +9,15 @@ use super::{
 use bytes::Bytes;
 use sojourn_storage::{
     engine::blocking,
-    env::{DiskFile, Env, GivingWay},
+    env::{DiskFile, Env},
+    log::Pacer,
 };
 use std::{io, path::PathBuf, sync::Arc};
 
 /// Receives one group's snapshot, piece by piece.
 pub struct SnapshotReceiver {
     env: Env,
+    pacer: Pacer,
     directory: PathBuf,
     partial: Option<Partial>,
 }
@@ -27,12 +29,11 @@ struct Partial {
     file: Arc<dyn DiskFile>,
     received: u64,
     synced: u64,
-    giving_way: GivingWay,
+    pacer: Pacer,
 }
 
 impl Partial {
     async fn add(&mut self, piece: &[u8]) -> io::Result<()> {
-        self.giving_way.resume();
         self.file.write_at(self.received, piece)?;
         self.received += piece.len() as u64;
         // Synced in small steps, because syncing much at once would delay the syncs of the log.
@@ -40,15 +41,15 @@ impl Partial {
             self.file.sync().await?;
             self.synced = self.received;
         }
-        self.giving_way.step();
+        self.pacer.pass(piece.len());
         Ok(())
     }
 }
 
 impl SnapshotReceiver {
     /// Stores received pieces in `directory`, which has to exist.
-    pub fn new(env: Env, directory: PathBuf) -> Self {
-        Self { env, directory, partial: None }
+    pub fn new(env: Env, pacer: Pacer, directory: PathBuf) -> Self {
+        Self { env, pacer, directory, partial: None }
     }
 
     /// Stores a piece. Returns the offset at which to continue, or the complete snapshot.
@@ -91,8 +92,8 @@ impl SnapshotReceiver {
     /// # Errors
     /// The error of the disk.
     pub async fn remove(&self, file: SnapshotFile) -> io::Result<()> {
-        let giving_way = GivingWay::new(&self.env);
-        blocking(&self.env, "snapshot-remove", async move { file.remove(giving_way) }).await
+        let env = self.env.clone();
+        blocking(&self.env, "snapshot-remove", async move { file.remove(&env).await }).await
     }
 
     /// Deletes what was received so far. A transfer that goes on begins anew.
@@ -107,8 +108,7 @@ impl SnapshotReceiver {
         self.give_up()?;
         let path = self.directory.join(format!("{name}.partial"));
         let file = self.env.disk.open(&path, true)?.into();
-        let giving_way = GivingWay::new(&self.env);
-        let partial = Partial { name: name.to_owned(), path, file, received: 0, synced: 0, giving_way };
+        let partial = Partial { name: name.to_owned(), path, file, received: 0, synced: 0, pacer: self.pacer.clone() };
         self.partial = Some(partial.clone());
         Ok(partial)
     }

@@ -14,8 +14,8 @@ use super::{
 use parking_lot::Mutex;
 use sojourn_storage::{
     engine::{Engine, View, blocking},
-    env::{Env, GivingWay},
-    log::{GroupId, GroupLog},
+    env::Env,
+    log::{GroupId, GroupLog, Pacer},
 };
 use std::{
     io,
@@ -35,9 +35,12 @@ pub struct SnapshotSender {
     engine: Arc<dyn Engine>,
     group: GroupId,
     log: GroupLog,
+    pacer: Pacer,
     directory: PathBuf,
     /// The position of the file, set as soon as it is known.
     pinned: Mutex<Option<Position>>,
+    /// The position and path of the file that was begun last.
+    begun: Mutex<Option<(Position, PathBuf)>>,
     /// Locked while the file is created or removed.
     file: tokio::sync::Mutex<Option<SnapshotFile>>,
     sending: AtomicUsize,
@@ -68,8 +71,19 @@ impl SnapshotSender {
             env.disk.remove(&directory.join(name))?;
         }
         let (engine, log) = (parts.engine.clone(), parts.log.group(group));
-        let (pinned, file) = Default::default();
-        Ok(Self { env, engine, group, log, directory, pinned, file, sending: AtomicUsize::new(0) })
+        let (pinned, begun, file) = Default::default();
+        Ok(Self {
+            env,
+            engine,
+            group,
+            log,
+            pacer: parts.log.pacer(),
+            directory,
+            pinned,
+            begun,
+            file,
+            sending: AtomicUsize::new(0),
+        })
     }
 
     /// Whether a transfer is in progress.
@@ -115,10 +129,18 @@ impl SnapshotSender {
         // differ.
         let name = format!("{}{index:020}-{:016x}.snapshot", prefix(self.group), self.env.random.next_u64());
         let path = self.directory.join(name);
-        let written = write(self.env.clone(), path, meta.clone(), view);
+        *self.begun.lock() = Some((meta.clone(), path.clone()));
+        let written = write(self.env.clone(), self.pacer.clone(), path, meta.clone(), view);
         let made = blocking(&self.env, "snapshot-write", written).await.inspect_err(|_| *self.pinned.lock() = None)?;
         *file = Some(made.clone());
         Ok((meta, made))
+    }
+
+    /// As much of a new file as [`Self::file`] has written so far.
+    pub async fn unfinished_file(&self) -> Option<(Position, SnapshotFile)> {
+        let ((meta, path), disk) = (self.begun.lock().clone()?, self.env.disk.clone());
+        let file = blocking(&self.env, "snapshot-send", async move { SnapshotFile::open(&disk, &path) }).await;
+        Some((meta, file.ok()?))
     }
 
     /// Reads the piece of the file at `offset`. A corrupt file is discarded, so that the next attempt builds a new one.
@@ -169,27 +191,28 @@ impl SnapshotSender {
 
     async fn remove(&self, file: &mut Option<SnapshotFile>) -> io::Result<()> {
         *self.pinned.lock() = None;
+        *self.begun.lock() = None;
         let Some(file) = file.take() else { return Ok(()) };
         // Deleting a large file takes time.
-        let giving_way = GivingWay::new(&self.env);
-        blocking(&self.env, "snapshot-remove", async move { file.remove(giving_way) }).await
+        let env = self.env.clone();
+        blocking(&self.env, "snapshot-remove", async move { file.remove(&env).await }).await
     }
 }
 
-async fn write(env: Env, path: PathBuf, meta: Position, view: Box<dyn View>) -> io::Result<SnapshotFile> {
-    write_rows(&env, &path, &meta, &*view).await.inspect_err(|_| {
+async fn write(env: Env, pacer: Pacer, path: PathBuf, meta: Position, view: Box<dyn View>) -> io::Result<SnapshotFile> {
+    write_rows(&env, pacer, &path, &meta, &*view).await.inspect_err(|_| {
         // A partial file is useless, and the disk may be full because of it.
         let _gone = env.disk.remove(&path);
     })?;
     SnapshotFile::open(&env.disk, &path)
 }
 
-async fn write_rows(env: &Env, path: &Path, meta: &Position, view: &dyn View) -> io::Result<()> {
+async fn write_rows(env: &Env, mut pacer: Pacer, path: &Path, meta: &Position, view: &dyn View) -> io::Result<()> {
     let file = env.disk.open(path, true)?;
     let mut writer = SnapshotWriter::begin(&*file, meta)?;
     // The position is in the head of the file, so its row is skipped.
     let mut from = vec![POSITION_KEY[0] + 1];
-    let mut giving_way = GivingWay::new(env);
+
     loop {
         let mut stopped_at = None;
         let scanned = view.scan(&from, ALL, &mut |key, value| {
@@ -197,7 +220,7 @@ async fn write_rows(env: &Env, path: &Path, meta: &Position, view: &dyn View) ->
                 stopped_at = Some(key.to_vec());
                 return Err(io::ErrorKind::Interrupted.into());
             }
-            giving_way.step();
+            pacer.pass(key.len() + value.len());
             writer.put(key, value)
         });
         match stopped_at {

@@ -7,22 +7,22 @@
 mod clock;
 mod corruption;
 mod disk;
-mod giving_way;
 mod machine;
 mod real;
 pub mod simulated;
 pub mod tasks;
+mod timer_grid;
 mod watch;
 mod watched_files;
 
 pub use clock::{Clock, SlewedClock, millis};
 pub use corruption::CorruptionAlarm;
 pub use disk::{Disk, DiskFile, DiskLock, FileMark, SyncFuture};
-pub use giving_way::GivingWay;
 pub use machine::{copies_on_write, machine_memory_bytes, memory_bytes, raise_open_files};
 pub use real::{RealClock, RealDisk, RealEnv};
 pub use sojourn_core::PlantedBugs;
 pub use tasks::{EntryId, Life, Observer, before_abort, halt, simulate, simulated_u64, spawn};
+pub use timer_grid::{end_of_pause, on_timer_grid};
 pub use watch::{SenderGone, WatchReceiver, WatchSender};
 pub use watched_files::{WatchedFiles, read_watched_files};
 

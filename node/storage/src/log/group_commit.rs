@@ -81,6 +81,7 @@ async fn commit(shared: &Shared, builder: &mut FrameBuilder, mut batch: Batch) {
         return fail(shared, LogFailure::new("sync", &batch.path, &error), batch);
     }
     let took = shared.env.clock.boot().saturating_sub(started);
+    shared.pacer.note_write(took);
     let failed_meanwhile = {
         let mut state = shared.state.lock();
         count(&mut state.counted, &batch, bytes, took);

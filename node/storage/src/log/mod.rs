@@ -27,6 +27,7 @@ mod format;
 mod group;
 mod group_commit;
 mod options;
+mod pacer;
 mod recovery;
 mod relocation;
 mod replay;
@@ -40,6 +41,7 @@ mod tests;
 pub use error::{LogFailure, OpenError};
 pub use group::{GroupLog, GroupState, LogEntry};
 pub use options::{LogOptions, LogStatistics};
+pub use pacer::{PACED_BYTES_PER_S_MIN, Pacer};
 pub use reservation::Reservation;
 
 use crate::env::{DiskLock, Env};
@@ -90,6 +92,7 @@ struct Shared {
     promised_lost_bytes: AtomicU64,
     /// When the writer began the frame that is not durable yet, by the boot clock.
     writing_since: Mutex<Option<Duration>>,
+    pacer: Pacer,
     writer_wake: Notify,
     steward_wake: Notify,
     renewal_begun: Notify,
@@ -131,6 +134,7 @@ impl Log {
             }
         })?;
         let shared = Arc::new(Shared {
+            pacer: Pacer::new(env),
             env: env.clone(),
             options,
             state: Mutex::new(opened.state),
@@ -209,6 +213,11 @@ impl Log {
     pub fn disk_wait(&self) -> Duration {
         let shared = &self.handle.shared;
         shared.writing_since.lock().map_or(Duration::ZERO, |since| shared.env.clock.boot().saturating_sub(since))
+    }
+
+    /// Paces other work on this disk.
+    pub fn pacer(&self) -> Pacer {
+        self.handle.shared.pacer.clone()
     }
 
     /// The size of all segments that hold records.

@@ -157,7 +157,7 @@ async fn a_snapshot_waits_for_room_until_there_is_some_or_the_replica_stops() {
         let (meta, file) = outgoing.file(None).await.expect("a file");
         let disk = SimulatedDisk::new(2);
         let (follower, log) = open_simulated(&disk).await.expect("a keeper");
-        let mut incoming = SnapshotReceiver::new(VirtualEnv::on(&disk), "/snapshots".into());
+        let mut incoming = SnapshotReceiver::new(VirtualEnv::on(&disk), log.pacer(), "/snapshots".into());
         let (_, whole) = transfer(&file, &meta, &mut incoming, u64::MAX).await;
         disk.set_capacity_bytes(disk.used_bytes());
         let mut installing = Box::pin(follower.install(&meta, Snapshot::Arrived(whole.expect("a whole snapshot"))));
@@ -208,8 +208,8 @@ async fn check_transfer(megabytes: u64) {
     let env = RealEnv::current();
     let other: Arc<dyn Engine> =
         Arc::new(FjallEngine::open(&there.join("engine"), Default::default()).expect("an engine"));
-    let (follower, _other_log) = open(env.clone(), other.clone(), &there).await.expect("a keeper");
-    let mut incoming = SnapshotReceiver::new(env, there.join("snapshots"));
+    let (follower, other_log) = open(env.clone(), other.clone(), &there).await.expect("a keeper");
+    let mut incoming = SnapshotReceiver::new(env, other_log.pacer(), there.join("snapshots"));
     let sending = outgoing.begin();
     let (meta, file) = outgoing.file(at_least).await.expect("a file");
     let until = file.length() * 6 / 10;
