@@ -9,7 +9,11 @@ use crate::{
     rpc::directory::RegionDirectory,
 };
 use sojourn_core::{Key, Record, RegionId, ShardId};
-use std::{sync::Arc, time::Duration};
+use std::{
+    mem::{Discriminant, discriminant},
+    sync::Arc,
+    time::Duration,
+};
 use tokio::{
     sync::SemaphorePermit,
     time::{Instant, sleep},
@@ -40,7 +44,8 @@ pub(super) struct Waiter<'a> {
     directory: &'a RegionDirectory,
     began: Instant,
     permit: Option<SemaphorePermit<'a>>,
-    first_error: Option<Instant>,
+    /// The kind of the latest errors, and when the first of them came.
+    first_error: Option<(Discriminant<Unavailable>, Instant)>,
 }
 
 impl<'a> Waiter<'a> {
@@ -100,7 +105,13 @@ impl<'a> Waiter<'a> {
 
     /// Waits until another attempt may succeed, or returns the error.
     pub async fn recover_from(&mut self, error: Unavailable) -> Result<(), Unavailable> {
-        if self.may_pass(&error) && self.began.elapsed() < WAIT_MAX {
+        // An unconfirmed write may follow the wait for a failover, and then still needs its retries.
+        let wait_max = if matches!(error, Unavailable::NotCopied { .. }) && self.permit.is_some() {
+            HANDOVER_WAIT_MAX
+        } else {
+            WAIT_MAX
+        };
+        if self.may_pass(&error) && self.began.elapsed() < wait_max {
             sleep(CHECK_EVERY).await;
             return self.until_served().await;
         }
@@ -120,7 +131,9 @@ impl<'a> Waiter<'a> {
     /// outlasted the timeouts between regions, or this node may have been paused.
     fn may_pass(&mut self, error: &Unavailable) -> bool {
         let Some(world) = self.route.host.world() else { return false };
-        let is_recent = self.first_error.get_or_insert_with(Instant::now).elapsed() < UNEXPLAINED_MAX;
+        self.first_error.take_if(|(kind, _)| *kind != discriminant(error));
+        let is_recent =
+            self.first_error.get_or_insert_with(|| (discriminant(error), Instant::now())).1.elapsed() < UNEXPLAINED_MAX;
         match *error {
             Unavailable::HomeAway { region, .. } => {
                 is_recent && seems_healthy(RegionId(region), &world, self.directory) && self.any_outage().is_none()
