@@ -13,6 +13,7 @@ mod report;
 mod restart;
 mod secured;
 mod verify;
+mod views;
 mod web;
 
 pub use app::{AppPlan, compare_app};
@@ -50,7 +51,8 @@ pub fn compare(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Report
     for part in &plan.parts {
         match part {
             Part::Syncs => report.syncs = verify::run(plan, tell)?,
-            Part::Rates => report.rates = rates::run(plan, tell)?,
+            Part::Rates => report.rates.extend(rates::run(plan, tell)?),
+            Part::Views => report.rates.extend(views::run(plan, tell)?),
             Part::Failover => report.failover = failover::run(plan, tell)?,
             Part::Memory => report.memory = memory::run(plan, tell)?,
             Part::Restart => report.restart = Some(restart::run(plan, tell)?),

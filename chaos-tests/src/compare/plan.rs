@@ -13,6 +13,8 @@ pub enum Part {
     Syncs,
     /// Operations per second and latencies.
     Rates,
+    /// Page views per second: `GET` and `EXPIRE`, with a save in place of every tenth `EXPIRE`.
+    Views,
     /// How long no write is acknowledged after a leader was killed.
     Failover,
     /// Memory per session.
@@ -34,8 +36,8 @@ pub enum Part {
 impl Part {
     /// All parts, in the order in which they run, but three: [`Part::Web`] needs crates that nothing else does, [`Part::Budget`]
     /// is for those who work on Sojourn's speed, and [`Part::Churn`] takes long.
-    pub const ALL: [Self; 7] =
-        [Self::Syncs, Self::Rates, Self::Failover, Self::Memory, Self::Restart, Self::Join, Self::Secured];
+    pub const ALL: [Self; 8] =
+        [Self::Syncs, Self::Rates, Self::Views, Self::Failover, Self::Memory, Self::Restart, Self::Join, Self::Secured];
 }
 
 /// One kind of load, sent to every store in turn.
@@ -74,7 +76,7 @@ impl Workload {
             Distribution::Uniform => "",
             Distribution::Zipf => ", zipf",
         };
-        let kib = self.value_bytes as f64 / 1024.0;
+        let kib = (self.value_bytes as f64 / 10.24).round() / 100.0;
         format!("{} {kib} KiB, {} connections{distribution}", self.operation.name(), self.connections)
     }
 }
@@ -96,10 +98,12 @@ pub struct Plan {
     pub measured: Duration,
     /// How often a leader is killed.
     pub kills: usize,
-    /// How many sessions are held where memory, a restart and a joining node are measured.
+    /// How many sessions are held where page views, memory, a restart and a joining node are measured.
     pub sessions_held: u64,
     /// The size of their values where memory is measured.
     pub memory_value_bytes: usize,
+    /// How long sessions are left alone before [`Part::Views`].
+    pub idle_before_views: Duration,
     /// How long [`Part::Churn`] watches.
     pub churn: Duration,
     /// How many sessions it creates, reads and lets expire in a second.
@@ -130,6 +134,7 @@ impl Plan {
             kills: 3,
             sessions_held: 100_000,
             memory_value_bytes: 512,
+            idle_before_views: Duration::from_secs(61),
             churn: Duration::from_secs(60),
             churn_per_s: 1_000,
             verified_writes: 200,
@@ -171,6 +176,7 @@ impl Plan {
             measured: Duration::from_secs(1),
             kills: 1,
             sessions_held: 2_000,
+            idle_before_views: Duration::ZERO,
             churn: Duration::from_secs(3),
             churn_per_s: 50,
             verified_writes: 20,

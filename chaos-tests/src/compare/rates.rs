@@ -77,7 +77,7 @@ pub(super) fn fill(running: &Running, value_bytes: usize, sessions: u64) -> anyh
     load::fill(&running.target, 0..sessions, value_bytes, FILLING_CONNECTIONS).with_context(|| running.failed())
 }
 
-fn compare(
+pub(super) fn compare(
     running: &[Running],
     workload: &Workload,
     plan: &Plan,
@@ -89,8 +89,12 @@ fn compare(
         for store in running {
             turns.entry(store.store).or_default().push(turn(store, workload, plan, *created)?);
         }
-        // Sessions that are created are new in every round.
-        *created += if workload.operation == Operation::Create { CREATED_PER_ROUND } else { 0 };
+        // Each round creates or views other sessions.
+        *created += match workload.operation {
+            Operation::Create => CREATED_PER_ROUND,
+            Operation::View => workload.sessions / plan.rounds as u64,
+            Operation::Update | Operation::Get => 0,
+        };
     }
     let rates: Vec<Rate> = running.iter().map(|store| summary(store.store, workload, &turns[&store.store])).collect();
     for rate in &rates {
@@ -115,6 +119,7 @@ const CREATED_PER_ROUND: u64 = 10_000_000;
 fn turn(running: &Running, workload: &Workload, plan: &Plan, created: u64) -> anyhow::Result<Turn> {
     let keys = match workload.operation {
         Operation::Create => Keys::Counting(created),
+        Operation::View => Keys::Cycling(created, workload.sessions),
         Operation::Update | Operation::Get => Keys::drawn(workload.sessions, workload.distribution),
     };
     let load = Load::new(workload.operation, keys, workload.value_bytes, workload.connections);

@@ -18,6 +18,8 @@ pub(super) fn of(report: &Report) -> Ratios {
         let name = peer.name();
         add(&format!("write_vs_{name}"), rate("update", peer, |rate| rate.operations_per_s));
         add(&format!("write_p99_vs_{name}"), rate("update", peer, |rate| rate.p99_ms));
+        let views = report.rates.iter().filter(|rate| rate.operation == "view");
+        add(&format!("view_vs_{name}"), beside(peer, views.map(|rate| (rate.store, rate.operations_per_s))));
         add(&format!("create_vs_{name}"), rate("create", peer, |rate| rate.operations_per_s));
     }
     for (name, peer) in [("etcd", Store::Etcd), ("redis", Store::RedisAlone)] {

@@ -44,6 +44,8 @@ pub enum Keys {
     Zipf(Zipf),
     /// Each once, from this number on.
     Counting(u64),
+    /// From the first number on, starting over at the second.
+    Cycling(u64, u64),
 }
 
 impl Keys {
@@ -61,6 +63,7 @@ impl Keys {
             Self::Uniform(sessions) => random.random_range(sessions.clone()),
             Self::Zipf(zipf) => scatter(zipf.rank(random.random())) % zipf.count,
             Self::Counting(from) => from + before,
+            Self::Cycling(from, count) => (from + before) % count,
         }
     }
 }

@@ -20,7 +20,7 @@ pub use keys::{Distribution, KEY_BYTES, Keys, key_of};
 pub use nats::create_bucket as create_nats_bucket;
 pub(crate) use net::{connect, runtime};
 pub use resp::Login;
-pub use staggered::fill_staggered;
+pub use staggered::{fill_pipelined, fill_staggered};
 pub use steady::{DELAYED_MS, Delays, Done, Going, steady, took_ms};
 pub use target::{Confirm, Connection, Operation, Protocol, Target};
 pub use values::Values;

@@ -18,7 +18,7 @@ use tokio::{
 use tokio_rustls::{TlsConnector, client::TlsStream, rustls::pki_types::ServerName};
 
 /// A day, as sessions have it.
-const LIFETIME_S: u64 = 86_400;
+pub(super) const LIFETIME_S: u64 = 86_400;
 
 /// How long a replica may take before a write counts as failed.
 const CONFIRM_MS: &[u8] = b"60000";
@@ -47,6 +47,7 @@ pub struct RespConnection<S = TcpStream> {
     input: Vec<u8>,
     confirm: Confirm,
     lifetime_s: String,
+    views: u64,
 }
 
 impl RespConnection {
@@ -71,7 +72,7 @@ impl RespConnection<TlsStream<TcpStream>> {
 impl<S: AsyncRead + AsyncWrite + Unpin> RespConnection<S> {
     fn over(stream: S, confirm: Confirm) -> Self {
         let (out, input) = (Vec::with_capacity(64 << 10), Vec::with_capacity(64 << 10));
-        Self { stream, out, input, confirm, lifetime_s: LIFETIME_S.to_string() }
+        Self { stream, out, input, confirm, lifetime_s: LIFETIME_S.to_string(), views: 0 }
     }
 
     /// The same connection, which gives sessions another lifetime.
@@ -106,13 +107,30 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RespConnection<S> {
     pub async fn set(&mut self, key: &[u8; KEY_BYTES], value: &[u8]) -> anyhow::Result<()> {
         self.out.clear();
         encode(&[b"SET", key, value, b"EX", self.lifetime_s.as_bytes()], &mut self.out);
+        self.write(Glance::Ok).await
+    }
+
+    /// See [`super::Operation::View`].
+    pub async fn view(&mut self, key: &[u8; KEY_BYTES], value: &[u8]) -> anyhow::Result<()> {
+        self.get(key).await?;
+        self.views += 1;
+        if self.views.is_multiple_of(10) {
+            return self.set(key, value).await;
+        }
+        self.out.clear();
+        encode(&[b"EXPIRE", key, self.lifetime_s.as_bytes()], &mut self.out);
+        self.write(Glance::Number(1)).await
+    }
+
+    /// Sends the encoded write, and waits until it counts as done.
+    async fn write(&mut self, expected: Glance<'_>) -> anyhow::Result<()> {
         match self.confirm {
             Confirm::None => {}
             Confirm::Received => encode(&[b"WAIT", b"1", CONFIRM_MS], &mut self.out),
             Confirm::Synced => encode(&[b"WAITAOF", b"1", b"1", CONFIRM_MS], &mut self.out),
         }
         self.send().await?;
-        self.answer(|reply| ensure_is(reply, reply == Glance::Ok)).await?;
+        self.answer(|reply| ensure_is(reply, reply == expected)).await?;
         match self.confirm {
             Confirm::None => Ok(()),
             Confirm::Received => self.replicas().await,

@@ -23,6 +23,8 @@ pub enum Operation {
     Update,
     /// Reads a session that is there.
     Get,
+    /// Reads a session and extends it; every tenth is saved instead. Only for the Redis protocol without TLS.
+    View,
 }
 
 impl Operation {
@@ -32,6 +34,7 @@ impl Operation {
             Self::Create => "create",
             Self::Update => "update",
             Self::Get => "get",
+            Self::View => "view",
         }
     }
 }
@@ -126,6 +129,8 @@ impl Connection {
     pub async fn perform(&mut self, operation: Operation, key: &[u8; KEY_BYTES], value: &[u8]) -> anyhow::Result<()> {
         let write = operation != Operation::Get;
         match self {
+            Self::Resp(connection) if operation == Operation::View => connection.view(key, value).await,
+            _ if operation == Operation::View => anyhow::bail!("page views need the Redis protocol without TLS"),
             Self::Resp(connection) if write => connection.set(key, value).await,
             Self::Resp(connection) => connection.get(key).await,
             Self::Secured(connection) if write => connection.set(key, value).await,
