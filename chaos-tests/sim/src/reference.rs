@@ -156,7 +156,7 @@ impl Shard {
         self.steps.push(Step { command, outcome, stamp, seen: seen.clone() });
         for key in keys {
             // Whose user was revoked is shown to nobody, whether it was destroyed yet or has only come to where that is known.
-            let record = self.state.record(key).filter(|record| !is_revoked(&self.state, key, record)).cloned();
+            let record = self.state.record(key).filter(|record| !is_revoked(&self.state, key, record));
             let changes = self.changes.entry(key.clone()).or_default();
             if changes.last().and_then(|(_, last)| last.as_ref()) != record.as_ref() {
                 changes.push((self.steps.len(), record));

@@ -49,7 +49,7 @@ fn apply(state: &mut State, entry: &Proposal) -> u64 {
     let outcomes: Vec<_> =
         entry.commands.into_iter().map(|command| state.apply(entry.stamp, command, &mut Vec::new())).collect();
     let records: Vec<(Key, Record)> =
-        state.records(None).map(|(key, record)| (key.clone(), (**record).clone())).collect();
+        state.records(None).map(|(key, record)| (key.clone(), (*record).clone())).collect();
     crc32c::crc32c(&encode_in(format, &(outcomes, (state.meta(), records))).expect("the format has it")).into()
 }
 

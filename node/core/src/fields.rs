@@ -30,6 +30,21 @@ enum Repr {
     Large(Arc<Tree>),
 }
 
+/// The memory of fields that have one allocation.
+pub(crate) enum FlatFields<'a> {
+    Value(&'a [u8]),
+    Pairs(&'a [u8]),
+}
+
+impl FlatFields<'_> {
+    pub fn to_fields(&self) -> Fields {
+        Fields(match *self {
+            Self::Value(bytes) => Repr::Value(bytes.into()),
+            Self::Pairs(bytes) => Repr::Many(Packed(bytes.into())),
+        })
+    }
+}
+
 /// The size of names and values above which fields are divided into blocks.
 const PACKED_BYTES_MAX: usize = 8 << 10;
 
@@ -78,6 +93,15 @@ impl Fields {
             pairs.dedup_by(|later, earlier| later.0 == earlier.0);
         }
         Self::pack(&pairs)
+    }
+
+    /// `None` if they are divided into blocks.
+    pub(crate) fn flat(&self) -> Option<FlatFields<'_>> {
+        match &self.0 {
+            Repr::Value(value) => Some(FlatFields::Value(value)),
+            Repr::Many(packed) => Some(FlatFields::Pairs(&packed.0)),
+            Repr::Large(_) => None,
+        }
     }
 
     /// Packs pairs that are in strictly ascending order of names.

@@ -147,6 +147,16 @@ impl Key {
         Self { position, name: Arc::default() }
     }
 
+    /// The key that had this [`Self::position`] and [`Self::name`].
+    pub(crate) fn from_parts(position: u64, name: &[u8]) -> Self {
+        Self { position, name: name.into() }
+    }
+
+    /// Namespace and id, which tell apart the keys at one position.
+    pub(crate) fn name(&self) -> &[u8] {
+        &self.name
+    }
+
     /// The slot that the id hashes to.
     pub fn slot(&self) -> Slot {
         Slot((self.position >> (HASH_BITS + NAMESPACE_BITS)) as u16)

@@ -57,7 +57,7 @@ pub use command::{Command, Condition, Expiry, Op, Outcome, Refusal, Request, Rul
 pub use ids::{Key, KeyError, NamespaceId, NodeId, RegionId, ShardId, Slot, SlotTable, Stamp};
 pub use planted_bugs::{Bug, PlantedBugs};
 pub use query::{Answer, Projection, Query, View};
-pub use session::{Body, Fields, Incarnation, Kind, Life, Owner, Record, RecordLife, Used, Version};
+pub use session::{Body, Fields, Incarnation, Kind, Life, Owner, Record, RecordLife, Version};
 pub use slot_set::SlotSet;
 pub use state::{Effect, Event, State};
 pub use version_token::Token;

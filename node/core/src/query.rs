@@ -210,7 +210,7 @@ impl Query {
     }
 
     /// The same with the part of it that is asked for.
-    pub(crate) fn session(&self) -> Option<(&Key, &Projection)> {
+    pub fn session(&self) -> Option<(&Key, &Projection)> {
         match self {
             Self::Get { key, projection }
             | Self::GetAtHome { key, projection }

@@ -27,8 +27,8 @@ pub fn replica_status(state: &State, key: &Key, token: Option<Token>, now: Stamp
         // An earlier primary may have committed the move, and the destination may have written since.
         (Some(record), _) if record.is_frozen() => ReplicaStatus::Stale,
         // This shard moved the session away and was fenced. The move may never have taken effect.
-        (Some(record), _) if state.may_have_moved_too_late(key, record) => ReplicaStatus::Stale,
-        (Some(record), Some(token)) if !token.is_reached_by(record) => ReplicaStatus::Behind,
+        (Some(record), _) if state.may_have_moved_too_late(key, &record) => ReplicaStatus::Stale,
+        (Some(record), Some(token)) if !token.is_reached_by(&record) => ReplicaStatus::Behind,
         (Some(record), _) => ReplicaStatus::Usable(record.home),
     }
 }
@@ -36,5 +36,5 @@ pub fn replica_status(state: &State, key: &Key, token: Option<Token>, now: Stamp
 /// Whether the record under `key` belongs to another area, so that the shard receives no later changes of it.
 pub fn is_unfollowed(state: &State, key: &Key) -> bool {
     let is_abroad = |record: &Record| state.residency().is_abroad(state.region(), key, record);
-    state.record(key).is_some_and(|record| is_abroad(record) || !state.may_hold(key, record))
+    state.record(key).is_some_and(|record| is_abroad(&record) || !state.may_hold(key, &record))
 }

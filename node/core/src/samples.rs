@@ -2,7 +2,7 @@
 
 use crate::{
     Body, Command, Condition, Expiry, Fields, Incarnation, Key, Kind, Life, NamespaceId, NodeId, Op, Record, RegionId,
-    ShardId, Slot, State, Used, Version,
+    ShardId, Slot, State, Version,
     change_feed::{FeedBounds, FeedCursor},
     change_stream::{CopyPage, Piece, Span},
     ids::NEVER,
@@ -51,12 +51,11 @@ pub fn live_record() -> Record {
         absolute_deadline: 1_000,
         owner: None,
         body: Body::Hot(Fields::new()),
-        used: Used::default(),
     }
 }
 
 pub fn records(state: &State) -> BTreeMap<Key, Record> {
-    state.records(None).map(|(key, record)| (key.clone(), (**record).clone())).collect()
+    state.records(None).map(|(key, record)| (key.clone(), (*record).clone())).collect()
 }
 
 /// The records of a page as they are sent.

@@ -1,11 +1,7 @@
 //! A session's record: what a replica stores about a session, live or destroyed.
 
 use crate::ids::{RegionId, Stamp};
-use std::{
-    collections::BTreeMap,
-    fmt,
-    sync::atomic::{AtomicU32, Ordering},
-};
+use std::{collections::BTreeMap, fmt};
 
 pub use crate::fields::{Block, Edit, Fields};
 
@@ -175,56 +171,6 @@ pub enum Body {
     Hot(Fields),
 }
 
-/// Whether a session was used since the clock hand of the cache eviction last passed it, and when its value was last read.
-///
-/// This is local to a replica and not part of the session: it compares equal to any other value, and is not copied. It needs
-/// no memory of its own, as it fits beside the other small fields of a record.
-#[derive(Debug, Default)]
-pub struct Used(AtomicU32);
-
-impl Used {
-    /// The lowest bit is the mark for the eviction. The others count the time from the last logged change to the last read.
-    const MARK: u32 = 1;
-
-    /// The unit of that time. Six years fit, and no read is that long after the last change.
-    const UNIT_MS: u64 = 100;
-
-    /// Marks the session as used.
-    pub fn set(&self) {
-        self.0.fetch_or(Self::MARK, Ordering::Relaxed);
-    }
-
-    /// Marks the session as used, and notes that its value was read so long after its last logged change.
-    pub fn set_read(&self, after_ms: u64) {
-        let units = u32::try_from(after_ms / Self::UNIT_MS).unwrap_or(u32::MAX);
-        self.0.store(units << 1 | Self::MARK, Ordering::Relaxed);
-    }
-
-    /// Returns whether the session was used, and resets the mark.
-    pub fn take(&self) -> bool {
-        self.0.fetch_and(!Self::MARK, Ordering::Relaxed) & Self::MARK != 0
-    }
-
-    /// How long after its last logged change the session's value was last read, in ms; 0 if it was not.
-    pub fn read_after_ms(&self) -> u64 {
-        u64::from(self.0.load(Ordering::Relaxed) >> 1) * Self::UNIT_MS
-    }
-}
-
-impl Clone for Used {
-    fn clone(&self) -> Self {
-        Self::default()
-    }
-}
-
-impl PartialEq for Used {
-    fn eq(&self, _other: &Self) -> bool {
-        true
-    }
-}
-
-impl Eq for Used {}
-
 /// A session as a replica stores it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
@@ -250,8 +196,6 @@ pub struct Record {
     pub owner: Option<Box<Owner>>,
     /// Its fields; empty in a tombstone.
     pub body: Body,
-    /// Whether this replica used it recently.
-    pub used: Used,
 }
 
 impl Record {
@@ -290,7 +234,7 @@ impl Record {
 
     /// The same record with another body, without copying the current one.
     pub fn with_body(&self, body: Body) -> Self {
-        Self { life: self.life.clone(), owner: self.owner.clone(), body, used: Used::default(), ..*self }
+        Self { life: self.life.clone(), owner: self.owner.clone(), body, ..*self }
     }
 
     /// The size of its fields in bytes, whether they are in memory or not.
@@ -344,7 +288,7 @@ mod tests {
 
     #[test]
     fn a_record_fills_a_size_class_of_the_allocator() {
-        // With the counts of its `Arc` it has 128 bytes. The next larger class has 160, for each of millions of sessions.
+        // With the counts of its `Arc` it has 128 bytes. The next larger class has 160.
         assert!(size_of::<Record>() <= 112, "{}", size_of::<Record>());
     }
 }

@@ -107,7 +107,7 @@ pub fn check_not_fenced(
 ) -> Result<(), StreamBlocked> {
     let may_be_fenced = world.is_some_and(|world| may_be_fenced(state.rights(), world, records));
     let concerns_own_session = |(key, record): &(Key, Record)| {
-        let written_for = state.record(key).map(|known| state.written_for(key, known));
+        let written_for = state.record(key).map(|known| state.written_for(key, &known));
         written_for.into_iter().chain([record.home]).any(|home| state.acts_for(home).is_some())
     };
     let is_blocked = state.edition >= Edition::Format12 && may_be_fenced && records.iter().any(concerns_own_session);

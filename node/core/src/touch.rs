@@ -25,13 +25,6 @@ pub struct Touch {
     pub deadline: Stamp,
 }
 
-impl Touch {
-    /// The deadline, if it belongs to the record's current body and is later than the logged one.
-    pub fn of(&self, record: &Record) -> Option<Stamp> {
-        (self.version == record.version && self.deadline > record.idle_deadline).then_some(self.deadline)
-    }
-}
-
 /// How much a stated deadline may differ from the session's idle timeout and still count as extending it, in ms:
 /// clients state full seconds, and requests take time to arrive.
 const ROUNDING_MS_MAX: u64 = 1_000;

@@ -2,7 +2,7 @@
 
 use sojourn_cluster::backend::json;
 use sojourn_core::{
-    Body, Incarnation, Kind, Life, Owner, Record, RegionId, Stamp, Used, Version, View,
+    Body, Incarnation, Kind, Life, Owner, Record, RegionId, Stamp, Version, View,
     ids::NEVER,
     policy::{FieldsFormat, Policy},
 };
@@ -34,7 +34,6 @@ pub fn record(stored: &StoredSession, now: Stamp, policy: &Policy, region: Regio
         absolute_deadline: now.saturating_add(policy.foreign_absolute_ms).max(latest),
         owner: owner(stored, policy),
         body: Body::Hot(stored.fields.clone()),
-        used: Used::default(),
     }
 }
 

@@ -108,7 +108,7 @@ impl SessionMover {
             }
         });
         let changes = found.into_iter().filter(|(key, _)| changed.contains(key)).map(|(key, before)| {
-            let after = state.record(&key).filter(|record| record.life == Life::Live).map(|record| (**record).clone());
+            let after = state.record(&key).filter(|record| record.life == Life::Live).map(|record| (*record).clone());
             Change { key, before, after }
         });
         (outcome, changes.collect())

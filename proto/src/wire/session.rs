@@ -8,7 +8,7 @@ use super::{
 use crate::{wire_enum, wire_struct};
 use sojourn_core::{
     Body, Fields, Incarnation, Key, Kind, Life, NamespaceId, NodeId, Owner, Record, RecordLife, RegionId, ShardId,
-    Slot, Stamp, Used, Version, change_feed::FeedId,
+    Slot, Stamp, Version, change_feed::FeedId,
 };
 
 macro_rules! wire_newtype {
@@ -82,7 +82,6 @@ wire_struct!(Record {
     absolute_deadline,
     owner,
     body,
-    used,
 });
 
 /// The tags of [`Life`], and one more.
@@ -107,13 +106,5 @@ impl Wire for RecordLife {
             StoredLife::Dead { at, collect_at, expired } => Life::Dead { at, collect_at, expired }.into(),
             StoredLife::Frozen { to } => Self::moving_to(to),
         })
-    }
-}
-
-impl Wire for Used {
-    /// It is local to a replica, so nothing is written.
-    fn put(&self, _out: &mut Writer) {}
-    fn take(_input: &mut Reader<'_>) -> Result<Self, WireError> {
-        Ok(Self::default())
     }
 }

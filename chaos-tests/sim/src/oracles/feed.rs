@@ -11,8 +11,8 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         let stays = |key: &Key| !evidence.lanes.contains_key(&key.slot());
         copy.retain(|key, _| stays(key));
         for (key, right) in reference.state.records(None).filter(|(key, _)| stays(key)) {
-            let ours = copy.remove(key);
-            if ours.as_ref() != Some(right) {
+            let ours = copy.remove(&key);
+            if ours.as_ref() != Some(&right) {
                 findings.report(format!("the follower of {shard:?} has {ours:?} for {key:?} where {right:?} is right"));
             }
             findings.coverage.count("followed records compared");

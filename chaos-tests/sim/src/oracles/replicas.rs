@@ -72,7 +72,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
 
 /// A copy of a state, made from what is stored of it.
 pub fn restored(state: &State) -> State {
-    State::restore(state.meta(), state.records(None).map(|(key, record)| (key.clone(), Record::clone(record))))
+    State::restore(state.meta(), state.records(None).map(|(key, record)| (key.clone(), Record::clone(&record))))
 }
 
 /// Compares the replicas of a shard on some machines with what is right.

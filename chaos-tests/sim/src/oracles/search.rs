@@ -161,7 +161,7 @@ fn fingerprint(done: &[bool]) -> u64 {
 fn state_hash(state: &State) -> u64 {
     let mut hasher = DefaultHasher::new();
     for (key, record) in state.records(None) {
-        Hash::hash(key, &mut hasher);
+        Hash::hash(&key, &mut hasher);
         format!("{record:?}").hash(&mut hasher);
     }
     format!("{:?}", state.meta().sequences).hash(&mut hasher);

@@ -206,7 +206,7 @@ impl Reference {
             let Command { request, key, op, .. } = &command;
             let settled = matches!(op, Op::Settle { .. });
             let home = state.record(key).map_or(id, |record| record.home);
-            let base = state.record(key).map(|record| rank_of(record));
+            let base = state.record(key).map(|record| rank_of(&record));
             let found = base.map(|(incarnation, _)| incarnation);
             let acting = state.acts_for(home).map(|epoch| by(home, epoch));
             self.sweeps += u64::from(matches!(op, Op::Swept { known } if *known != Collectable::default()));
@@ -236,7 +236,7 @@ impl Reference {
             // next: those of a user who is revoked.
             if let Op::Slot { slot, .. } = op {
                 let brought = state.records(None).filter(|(key, _)| key.slot() == *slot);
-                self.last.extend(brought.map(|(key, record)| ((region, shard, key.clone()), rank_of(record))));
+                self.last.extend(brought.map(|(key, record)| ((region, shard, key.clone()), rank_of(&record))));
             }
             if matches!(op, Op::Absorb { .. }) {
                 for Effect { key, record, .. } in &effects {
@@ -273,7 +273,7 @@ impl Reference {
             }
             match (op, &outcome) {
                 (&Op::Assume { home, epoch }, Outcome::Done) => {
-                    let held = state.records(None).map(|(key, record)| (key.clone(), (rank_of(record), record.home)));
+                    let held = state.records(None).map(|(key, record)| (key.clone(), (rank_of(&record), record.home)));
                     let held = held.collect();
                     let served = state.served(table, shard);
                     self.assumed.push(Assumed { by: by(home, epoch), held, served });
@@ -289,7 +289,7 @@ impl Reference {
                 _ => {}
             }
             if request.origin != 0 && !settled {
-                let rank = state.record(key).map(|record| rank_of(record));
+                let rank = state.record(key).map(|record| rank_of(&record));
                 let applied = Applied { region, at: seen.at, outcome, found, stamp, rank, by: acting };
                 self.requests.entry((request.origin, request.sequence)).or_default().push(applied);
             }
@@ -310,7 +310,7 @@ impl Reference {
     pub fn conflicts(&self) -> impl Iterator<Item = Conflict> {
         self.shards.values().flat_map(|state| {
             let entries = state.records(None).filter(|(key, _)| key.namespace() == JOURNAL);
-            entries.filter_map(move |(key, _)| Conflict::from_fields(fields(state, key)?))
+            entries.filter_map(move |(key, _)| Conflict::from_fields(&fields(state, &key)?))
         })
     }
 
@@ -379,9 +379,9 @@ fn as_done(world: &World) -> Option<State> {
 }
 
 /// The fields of a session.
-pub fn fields<'a>(state: &'a State, key: &Key) -> Option<&'a Fields> {
+pub fn fields(state: &State, key: &Key) -> Option<Fields> {
     match &state.record(key)?.body {
-        Body::Hot(fields) => Some(fields),
+        Body::Hot(fields) => Some(fields.clone()),
         Body::Cold { .. } => None,
     }
 }

@@ -95,7 +95,7 @@ pub fn stored_shard() -> (Meta, Vec<(Key, Record)>) {
 }
 
 fn stored(state: &State) -> (Meta, Vec<(Key, Record)>) {
-    (state.meta(), state.records(None).map(|(key, record)| (key.clone(), Record::clone(record))).collect())
+    (state.meta(), state.records(None).map(|(key, record)| (key.clone(), Record::clone(&record))).collect())
 }
 
 fn queries() -> Corpus {

@@ -4,7 +4,7 @@
 
 use sojourn_core::{
     Answer, Body, Command, Condition, Expiry, Key, Life, Op, Outcome, Query, Record, RegionId, Rules, Stamp, State,
-    Used, Version, View, command::MintedIds,
+    Version, View, command::MintedIds,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -107,7 +107,7 @@ impl Draft {
     }
 
     /// A live session as it is here by now.
-    pub fn session(&self, key: &Key) -> Option<&Arc<Record>> {
+    pub fn session(&self, key: &Key) -> Option<Arc<Record>> {
         self.state.record(key).filter(|record| record.is_live(self.now))
     }
 
@@ -145,7 +145,6 @@ fn record(view: View, region: RegionId, now: Stamp) -> Record {
         absolute_deadline: absolute_deadline.max(later),
         owner,
         body: Body::Hot(fields),
-        used: Used::default(),
     }
 }
 

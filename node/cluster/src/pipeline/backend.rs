@@ -45,7 +45,7 @@ impl Backend for Pipeline {
         let host = &self.codec.store.host;
         let held = host.shards.get(host.agreed()?.slots.shard(key.slot()))?;
         held.group.machine().audit(|state| {
-            state.record(key).map(|record| Hint { is_local: state.orders(key, record), is_brief: record.is_brief() })
+            state.record(key).map(|record| Hint { is_local: state.orders(key, &record), is_brief: record.is_brief() })
         })
     }
 

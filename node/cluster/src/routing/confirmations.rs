@@ -73,7 +73,7 @@ impl LeaderView<'_> {
         let (mut logouts, mut found) = (self.router.logouts(self.held, self.now), BTreeMap::new());
         for command in commands.iter().filter(|command| !command.op.concerns_no_session()) {
             each_affected(command, &mut |key, op| {
-                let after = self.state(|state| state.record(key).filter(|record| state.orders(key, record)).cloned());
+                let after = self.state(|state| state.record(key).filter(|record| state.orders(key, record)));
                 let Some(after) = after.filter(|_| *op != Op::LogoutVersion) else { return };
                 let records = (before.get(key).map(|record| &**record), &*after);
                 let wanted = logouts.classify(self.router.here, (key, op, &command.rules), records, index);
@@ -112,7 +112,7 @@ impl LeaderView<'_> {
     pub(crate) fn unconfirmed(&self, keys: &[&Key]) -> Awaited {
         let unconfirmed = |key: &&Key| {
             let wanted = self.held.required_acks(&self.region, std::slice::from_ref(key))?;
-            let record = self.state(|state| state.record(key).filter(|record| state.orders(key, record)).cloned())?;
+            let record = self.state(|state| state.record(key).filter(|record| state.orders(key, record)))?;
             let hidden_ms = if self.is_leased() { HIDDEN_MS_MAX } else { millis(WAIT_MAX) };
             let oldest = Some(self.now.saturating_sub(hidden_ms)).filter(|oldest| *oldest <= record.written)?;
             let confirmed = self.held.geo_acks.confirmed(&wanted);

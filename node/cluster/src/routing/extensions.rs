@@ -37,8 +37,8 @@ pub(super) fn extend_in_background(view: &LeaderView<'_>, command: &Command) -> 
     if !may_touch(&command.op) || !router.moves_keys(key) || !held.group.machine().vouches(&router.leases) {
         return None;
     }
-    let replica = view
-        .state(|state| state.record(key).filter(|record| state.is_alive(*now, &|_, _| None, key, record)).cloned())?;
+    let replica =
+        view.state(|state| state.record(key).filter(|record| state.is_alive(*now, &|_, _| None, key, record)))?;
     let is_usable = matches!(plan_read(view, key, None), ReadStep::ServeLeased(_) | ReadStep::ServeReplica(_));
     (is_usable && view.version(key) == Some(version_of(&replica))).then_some(())?;
     let (touch, outcome) = answer_from_replica(*now, command, &replica)?;

@@ -64,7 +64,7 @@ impl SessionRouter {
 
     /// Waits up to `time` for a key that is moving to this region. Asking its old primary would take a round trip each time.
     pub(super) async fn wait_locally(&self, held: &Shard, key: &Key, time: Duration) {
-        let has_arrived = |state: &State| state.record(key).is_some_and(|record| state.orders(key, record));
+        let has_arrived = |state: &State| state.record(key).is_some_and(|record| state.orders(key, &record));
         let deadline = Instant::now() + time;
         while !held.group.machine().audit(has_arrived) && Instant::now() < deadline {
             sleep(ASK_PAUSE).await;

@@ -32,7 +32,7 @@ pub(crate) fn unleased(
                 ),
                 None => table.may_miss(key, now_ms),
             };
-            let is_own = state.record(key).is_some_and(|record| state.orders(key, record));
+            let is_own = state.record(key).is_some_and(|record| state.orders(key, &record));
             !is_leased && !is_own && view.consistency(key) == Consistency::Strong
         };
         (0..answers.len()).filter(is_unleased).collect()

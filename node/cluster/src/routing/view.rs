@@ -60,7 +60,7 @@ impl<'a> LeaderView<'a> {
     fn leased_version(&self, key: &Key, token: Option<Token>) -> Option<Token> {
         let leased = self.router.with_leases(self.held, |table, state, now_ms| {
             let is_usable = matches!(replica_status(state, key, token, self.now), ReplicaStatus::Usable(_));
-            let version = state.record(key).map(|record| version_of(record));
+            let version = state.record(key).map(|record| version_of(&record));
             version.filter(|version| is_usable && table.may_read(key, *version, now_ms))
         });
         leased.ok()?
@@ -123,7 +123,7 @@ impl ShardView for LeaderView<'_> {
     }
 
     fn version(&self, key: &Key) -> Option<Token> {
-        self.state(|state| state.record(key).map(|record| version_of(record)))
+        self.state(|state| state.record(key).map(|record| version_of(&record)))
     }
 
     fn replica(&self, key: &Key, primary: RegionId, token: Option<Token>) -> Replica {
@@ -175,7 +175,7 @@ impl ShardView for LeaderView<'_> {
     }
 
     fn may_be_collected(&self, key: &Key) -> bool {
-        self.state(|state| state.record(key).is_some_and(|record| is_absent(Some(record), self.now)))
+        self.state(|state| state.record(key).is_some_and(|record| is_absent(Some(&record), self.now)))
             && self.router.reserves_by(&self.region, key)
             && self.minted_in(key).is_none()
     }

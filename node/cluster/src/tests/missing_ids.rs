@@ -20,7 +20,6 @@ use sojourn_core::{
     minted_ids::Minted,
     policy::Consistency,
     region::RegionCommand,
-    session::Used,
     state::HomeEpochs,
 };
 use std::collections::BTreeSet;
@@ -127,7 +126,6 @@ async fn replicate(world: &World, life: Life) {
         absolute_deadline: NEVER,
         owner: None,
         body: Body::Hot(Fields::new()),
-        used: Used::default(),
     };
     let piece =
         Piece::Held { asked: NEVER, home: HOME, epoch: 0, records: vec![(key(7), replica)], edits: Default::default() };

@@ -76,7 +76,7 @@ impl Sessions {
     /// The engine does not return fields that it should have.
     pub async fn whole(&self, key: &Key) -> io::Result<Option<Arc<Record>>> {
         loop {
-            let Some(record) = self.state.read().record_or_aside(key).cloned() else { return Ok(None) };
+            let Some(record) = self.state.read().record_or_aside(key) else { return Ok(None) };
             if !record.is_cold() {
                 return Ok(Some(record));
             }

@@ -4,7 +4,7 @@ use super::{Sessions, engine_rows, write_waits::Period};
 use crate::trace::{Reason, waiting};
 use parking_lot::Mutex;
 use sojourn_core::{
-    Answer, Command, Fields, Key, NamespaceId, Query, Record, Stamp, State, query::Filter, state::ColdSession,
+    Answer, Command, Fields, Key, Life, NamespaceId, Query, Record, Stamp, State, query::Filter, state::ColdSession,
 };
 use sojourn_storage::engine::{GroupRows, GroupStorage};
 use std::{io, sync::Arc};
@@ -63,7 +63,7 @@ impl Sessions {
                 let state = self.state.read();
                 let cold = state.cold_for_queries([query]);
                 if cold.is_empty() {
-                    return Ok(state.query(now, &|key, record| known.deadline(now, key, record), query));
+                    return Ok(state.query(now, &|key, record| known.deadline(now, &state, key, record), query));
                 }
                 cold
             };
@@ -76,12 +76,22 @@ impl Sessions {
             let answer = state
                 .cold_for_queries([query])
                 .is_empty()
-                .then(|| state.query(now, &|key, record| known.deadline(now, key, record), query));
+                .then(|| state.query(now, &|key, record| known.deadline(now, &state, key, record), query));
             self.cold_fields.make_room(&mut state);
             if let Some(answer) = answer {
                 return Ok(answer);
             }
         }
+    }
+
+    /// Whether a read would wait for the disk or for the log, or would return more than `bytes_max`.
+    pub fn is_slow(&self, now: Stamp, query: &Query, bytes_max: u64) -> bool {
+        query.session().is_some_and(|(key, projection)| {
+            self.record(key).filter(|record| record.life == Life::Live).is_some_and(|record| {
+                !record.is_live(now)
+                    || projection.needs_fields() && (record.is_cold() || record.body_bytes() > bytes_max)
+            })
+        })
     }
 
     /// Answers a query for the sessions of slots that are moving, with all fields.
@@ -102,8 +112,9 @@ impl Sessions {
         loop {
             let (counted, next) = {
                 let known = self.touches.known();
-                let touched = |key: &Key, record: &Record| known.deadline(now, key, record);
-                self.state.read().count_page(now, &touched, namespace, filter, from)
+                let state = self.state.read();
+                let touched = |key: &Key, record: &Record| known.deadline(now, &state, key, record);
+                state.count_page(now, &touched, namespace, filter, from)
             };
             sessions += counted.sessions;
             bytes += counted.bytes;

@@ -1,7 +1,7 @@
 //! Commands that a shard's leader proposes on its own as time passes.
 //!
 //! It ends sessions whose deadline has passed, unless it knows a later deadline, which it logs instead. It also logs
-//! deadlines that have been only in memory for long enough, and destroys the remaining sessions of revoked users.
+//! deadlines that a changed policy no longer allows in memory, and destroys the remaining sessions of revoked users.
 
 use super::{Sessions, WriteBatch};
 use sojourn_core::{Command, Key, Op, Record, Stamp, state::ENDED_PER_APPLY_MAX};
@@ -12,13 +12,13 @@ const DUE_MAX: usize = 512;
 impl Sessions {
     /// The commands that are due at `now`, if any, and whether there are more.
     pub(super) fn due_commands(&self, now: Stamp) -> Option<(WriteBatch, bool)> {
-        let (mut commands, mut keys) = (Vec::new(), self.touches.tend(&self.state));
+        let (mut commands, (mut keys, has_more_touches)) = (Vec::new(), self.touches.tend(&self.state));
         let known = self.touches.known();
         let state = self.state.read();
         let due = state.due(now, DUE_MAX);
-        let more = due.len() == DUE_MAX;
+        let more = has_more_touches || due.len() == DUE_MAX;
         for (key, record) in due {
-            match known.deadline(now, &key, &record) {
+            match known.deadline(now, &state, &key, &record) {
                 Some(later) if later > now && record.absolute_deadline > now => keys.push(key),
                 Some(_) | None => commands.push(expire(key, &record, now)),
             }

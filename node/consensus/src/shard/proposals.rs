@@ -206,7 +206,7 @@ impl Proposals {
         // Whatever the version does not have was refused before.
         let Ok(Proposal(proposal)) = entry::encode(self.options.written.now(), self.last_stamp, batches) else {
             self.waiting.fetch_sub(count, Ordering::Relaxed);
-            machine.touches.finish_write(ticket, false);
+            machine.touches.finish_write(ticket);
             refuse_all(waiters, WriteError::NotYet);
             return None;
         };
@@ -218,7 +218,7 @@ impl Proposals {
             Ok(applied) => applied,
             Err(error) => {
                 self.waiting.fetch_sub(count, Ordering::Relaxed);
-                machine.touches.finish_write(ticket, false);
+                machine.touches.finish_write(ticket);
                 refuse_all(waiters, error);
                 return None;
             }
@@ -233,7 +233,7 @@ impl Proposals {
                 None => Err(WriteError::NotLeader),
             };
             waiting.fetch_sub(count, Ordering::Relaxed);
-            machine.touches.finish_write(ticket, result.is_ok());
+            machine.touches.finish_write(ticket);
             match result {
                 Ok(outcomes) => answer_all(&machine, &leases, waiters, outcomes),
                 Err(error) => refuse_all(waiters, error),

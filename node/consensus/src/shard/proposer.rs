@@ -25,6 +25,9 @@ use std::{
 };
 use tokio::sync::{mpsc, oneshot};
 
+/// Logging more would delay a shutdown. The next leader ends no session early without them.
+const HANDED_OVER_TOUCHES_MAX: usize = 65_536;
+
 /// Limits and delays of a proposer.
 #[derive(Clone, Debug)]
 pub struct ProposerOptions {
@@ -131,30 +134,32 @@ impl Proposer {
             None => Queued::Now(self.push(batch)),
         };
         async move {
-            let answered = match queued {
-                Queued::Now(answered) => answered,
-                Queued::Later(proposer, batch, touches) => match Box::pin(proposer.touch(&batch, &touches)).await? {
-                    Some(outcomes) => return Ok((None, outcomes)),
-                    None => proposer.push(batch),
-                },
-            };
-            answered?.await.unwrap_or(Err(WriteError::Stopped))
+            match queued {
+                Queued::Now(answered) => answered?.await.unwrap_or(Err(WriteError::Stopped)),
+                Queued::Later(proposer, batch, touches) => Box::pin(proposer.touch(batch, &touches)).await,
+            }
         }
     }
 
-    /// Answers touches from memory if that is possible; `None` if they have to be logged.
-    async fn touch(&self, batch: &WriteBatch, touches: &[Command]) -> Result<Option<Vec<Outcome>>, WriteError> {
+    /// Answers touches from memory where that is possible, and logs the others.
+    async fn touch(&self, batch: WriteBatch, touches: &[Command]) -> Result<Logged, WriteError> {
+        let log = async |batch| self.push(batch)?.await.unwrap_or(Err(WriteError::Stopped));
+        let machine = self.group.machine();
+        if machine.touches.need_log(self.lead()?, &machine.state, touches) {
+            return log(batch).await;
+        }
         if !self.reads.confirm().await {
             return Err(WriteError::NotLeader);
         }
-        let machine = self.group.machine();
         let now = self.lead()?;
         let claim = machine.claim(&self.leases, batch.keys());
         let answered = machine.touches.answer(now, &machine.state, touches);
-        if answered.is_some() {
-            machine.uphold(&self.leases, &claim)?;
-        }
-        Ok(answered)
+        machine.uphold(&self.leases, &claim)?;
+        let rest = touches.iter().zip(&answered).filter(|(_, outcome)| outcome.is_none());
+        let rest = Vec::from_iter(rest.map(|(command, _)| command.clone()));
+        let (index, logged) = if rest.is_empty() { (None, Vec::new()) } else { log(WriteBatch::new(&rest)).await? };
+        let mut logged = logged.into_iter();
+        Ok((index, answered.into_iter().filter_map(|outcome| outcome.or_else(|| logged.next())).collect()))
     }
 
     /// The current timestamp, if this node is the leader. Also tells the state machine in which term it leads.
@@ -177,18 +182,21 @@ impl Proposer {
         self.write(batch).await.map(|_| more)
     }
 
-    /// Logs all deadlines that are only in memory, before another node becomes the leader.
+    /// Logs deadlines that are only in memory, before another node becomes the leader.
     ///
     /// # Errors
     /// See [`WriteError`].
     pub async fn log_touches(&self) -> Result<(), WriteError> {
-        loop {
-            let keys = self.group.machine().touches.first();
-            if keys.is_empty() {
-                return Ok(());
+        let (mut next, mut logged) = (Some(0), 0);
+        while let Some(from) = next.filter(|_| logged < HANDED_OVER_TOUCHES_MAX && self.lead().is_ok()) {
+            let keys;
+            (keys, next) = self.group.machine().state.read().touched_page(from, |_, _| 0);
+            logged += keys.len();
+            if !keys.is_empty() {
+                self.write(WriteBatch::new(&[]).absorbing(&keys)).await?;
             }
-            self.write(WriteBatch::new(&[]).absorbing(&keys)).await?;
         }
+        Ok(())
     }
 
     fn push(&self, batch: WriteBatch) -> Result<Answered, WriteError> {

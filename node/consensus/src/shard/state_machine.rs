@@ -196,7 +196,7 @@ impl Sessions {
 
     /// The current record under `key`.
     pub fn record(&self, key: &Key) -> Option<Arc<Record>> {
-        self.state.read().record(key).cloned()
+        self.state.read().record(key)
     }
 
     /// Passes the whole state to `look`, for audits.

@@ -15,20 +15,17 @@
 
 use parking_lot::{RwLock, RwLockReadGuard};
 use sojourn_core::{
-    Bug, Command, Key, NamespaceId, Op, Outcome, Record, RegionId, Slot, Stamp, State,
-    touch::{self, Touch},
+    Bug, Command, Key, NamespaceId, Op, Outcome, Record, RegionId, Slot, Stamp, State, policy::EXACT_LIFETIME_MS_MAX,
+    touch,
 };
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// How far a logged deadline may fall behind the touched one, in milliseconds. Depends on the namespace and the
 /// session's idle timeout.
 pub type Intervals = Arc<dyn Fn(NamespaceId, u64) -> u64 + Send + Sync>;
-
-/// The most touches in memory; further ones are logged.
-const TOUCHES_MAX: usize = 65_536;
-
-/// How many touches one call of [`Touches::tend`] looks at.
-const TENDED_MAX: usize = 512;
 
 /// Sessions that come from another leader while this node leads the shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,20 +51,18 @@ struct TouchState {
     /// The stamps with which sessions came from other leaders since.
     slots: BTreeMap<Slot, Stamp>,
     homes: BTreeMap<RegionId, Stamp>,
-    touches: BTreeMap<Key, Touch>,
+    /// The namespaces with touches, each with its [intervals](Touches::policy) when they were last checked.
+    policies: BTreeMap<NamespaceId, [u64; 2]>,
     /// The sessions that entries in flight write to, by ticket number.
     under_way: Vec<(u64, Arc<[Key]>)>,
     last_ticket: u64,
-    /// The last key that [`Touches::tend`] looked at; the next call continues after it.
-    tended: Option<Key>,
+    /// Where [`Touches::tend`] continues after a change of policy, and whether this pass has found anything.
+    scan: Option<(u64, bool)>,
 }
 
-/// Identifies an entry in flight, with the touches that are logged in it.
+/// Identifies an entry in flight.
 #[derive(Debug)]
-pub(super) struct Ticket {
-    number: u64,
-    absorbed: Vec<(Key, Touch)>,
-}
+pub(super) struct Ticket(u64);
 
 impl Touches {
     pub fn new(intervals: Intervals) -> Self {
@@ -84,7 +79,6 @@ impl Touches {
             (held.term, held.since) = (term, now);
             held.slots.clear();
             held.homes.clear();
-            held.touches.clear();
         }
     }
 
@@ -98,111 +92,79 @@ impl Touches {
         };
     }
 
-    /// A view of the touches; they do not change while it exists.
+    /// A view of what this leader knows. Take it before the lock of the state.
     pub fn known(&self) -> TouchView<'_> {
         TouchView { held: self.held.read(), intervals: &self.intervals }
     }
 
-    /// Answers `commands` from memory; `None` if any of them has to be logged.
-    pub fn answer(&self, now: Stamp, state: &RwLock<State>, commands: &[Command]) -> Option<Vec<Outcome>> {
-        let mut held = self.held.write();
-        let state = state.read();
-        let now = now.max(state.last_stamp());
-        let mut outcomes = Vec::with_capacity(commands.len());
-        let mut touches = Vec::with_capacity(commands.len());
-        for command in commands {
-            if held.is_under_way(&command.key) {
-                return None;
+    /// Whether all of `commands` have to be logged.
+    pub fn need_log(&self, now: Stamp, state: &RwLock<State>, commands: &[Command]) -> bool {
+        let (known, state) = (self.known(), state.read());
+        !commands.is_empty() && commands.iter().all(|command| known.plan(now, &state, command).is_none())
+    }
+
+    /// Answers `commands` from memory, with `None` for each that has to be logged.
+    pub fn answer(&self, now: Stamp, state: &RwLock<State>, commands: &[Command]) -> Vec<Option<Outcome>> {
+        for namespace in commands.iter().map(|command| command.key.namespace()) {
+            if !self.held.read().policies.contains_key(&namespace) {
+                self.held.write().policies.entry(namespace).or_insert_with(|| self.policy(namespace));
             }
-            // A session that has just moved to another region is touched there.
-            let record = state.record(&command.key).filter(|record| state.orders(&command.key, record))?;
-            let known = |key: &Key, record: &Record| held.known(now, key, record, &self.intervals);
-            if !state.is_alive(now, &known, &command.key, record) {
-                return None;
-            }
-            let interval_ms = (self.intervals)(command.key.namespace(), record.idle_timeout_ms);
-            let deadline = known(&command.key, record).unwrap_or(record.idle_deadline);
-            let (touch, outcome) = touch::answer(now, command, record, deadline, interval_ms)?;
-            touches.push((command.key.clone(), touch));
-            outcomes.push(outcome);
         }
-        drop(state);
-        if held.touches.len() + touches.len() > TOUCHES_MAX {
-            return None;
-        }
-        held.touches.extend(touches);
-        Some(outcomes)
+        let (known, state, mut logged) = (self.known(), state.read(), BTreeSet::new());
+        let answers = commands.iter().map(|command| {
+            // The commands of one key keep their order.
+            let planned = known.plan(now, &state, command).filter(|_| !logged.contains(&command.key));
+            let kept = planned.filter(|(record, deadline, _)| state.note_touch(&command.key, record, *deadline));
+            logged.extend(kept.is_none().then_some(&command.key));
+            kept.map(|(_, _, outcome)| outcome)
+        });
+        answers.collect()
+    }
+
+    /// The intervals for the shortest and the longest timeout, which determine all others.
+    fn policy(&self, namespace: NamespaceId) -> [u64; 2] {
+        [EXACT_LIFETIME_MS_MAX + 1, u64::MAX].map(|timeout_ms| (self.intervals)(namespace, timeout_ms))
     }
 
     /// The commands to log before writes to `keys` that are proposed now. The ticket has to be passed to
     /// [`Touches::finish_write`] once the result of the entry is known.
     pub fn begin_write(&self, now: Stamp, state: &RwLock<State>, keys: Arc<[Key]>) -> (Vec<Command>, Ticket) {
-        let mut held = self.held.write();
-        let mut ahead = BTreeMap::new();
-        if !held.touches.is_empty() {
-            let touched = keys.iter().filter_map(|key| Some((key.clone(), *held.touches.get(key)?)));
-            ahead.extend(touched);
-        }
-        let absorbed = ahead.iter().map(|(key, touch)| (key.clone(), *touch)).collect();
-        let state = state.read();
-        for key in &*keys {
-            let Some(record) = state.record(key).filter(|_| !ahead.contains_key(key)) else { continue };
-            if state.plants.has(Bug::WritesEndGrace) && record.idle_deadline > now {
-                continue;
-            }
-            // After the write, this leader counts as knowing the session's deadline. So that has to be logged now.
-            if let Some(deadline) = held.latest_confirmed(key, record, &self.intervals) {
-                ahead.insert(key.clone(), Touch { version: record.version, deadline });
+        let (mut held, state, mut ahead) = (self.held.write(), state.read(), BTreeMap::new());
+        for (key, record) in keys.iter().filter_map(|key| Some((key, state.record(key)?))) {
+            let gets_grace = !state.plants.has(Bug::WritesEndGrace) || record.idle_deadline <= now;
+            // After the write, this leader counts as knowing the session's deadline. So that has to be logged now. A touch may be
+            // from an earlier term of this node, and other leaders may have confirmed later ones.
+            let inherited = held.latest_confirmed(key, &record, &self.intervals).filter(|_| gets_grace);
+            if let Some(deadline) = state.touched(key, &record).max(inherited) {
+                ahead.insert(key.clone(), Op::Extend { version: record.version, deadline });
             }
         }
         held.last_ticket += 1;
         let number = held.last_ticket;
         held.under_way.push((number, keys));
-        (ahead.into_iter().map(|(key, touch)| extend(key, touch)).collect(), Ticket { number, absorbed })
+        (ahead.into_iter().map(|(key, extend)| Command::internal(key, extend)).collect(), Ticket(number))
     }
 
     /// The entry of `ticket` was applied, or its result will remain unknown.
-    pub fn finish_write(&self, ticket: Ticket, applied: bool) {
-        let mut held = self.held.write();
-        held.under_way.retain(|(number, _)| *number != ticket.number);
-        if applied {
-            for (key, touch) in ticket.absorbed {
-                if held.touches.get(&key) == Some(&touch) {
-                    held.touches.remove(&key);
-                }
-            }
-        }
+    pub fn finish_write(&self, ticket: Ticket) {
+        self.held.write().under_way.retain(|(number, _)| *number != ticket.0);
     }
 
-    /// Looks at the next few touches. Removes those that later writes have made obsolete, and returns the sessions
-    /// whose touches should be logged, because the policy has changed or there are too many touches.
-    pub fn tend(&self, state: &RwLock<State>) -> Vec<Key> {
-        use std::ops::Bound::{Excluded, Unbounded};
-        let mut held = self.held.write();
-        let crowded = held.touches.len() > TOUCHES_MAX / 2;
-        let from = held.tended.take().map_or(Unbounded, Excluded);
-        let looked: Vec<(Key, Touch)> =
-            held.touches.range((from, Unbounded)).take(TENDED_MAX).map(|(key, touch)| (key.clone(), *touch)).collect();
-        held.tended = looked.last().map(|(key, _)| key.clone());
-        let state = state.read();
-        let mut log = Vec::new();
-        for (key, touch) in looked {
-            let record = state.record(&key).map(|record| (record, touch.of(record)));
-            let Some((record, Some(deadline))) = record else {
-                held.touches.remove(&key);
-                continue;
-            };
-            let interval_ms = (self.intervals)(key.namespace(), record.idle_timeout_ms);
-            if crowded || deadline - record.idle_deadline > interval_ms {
-                log.push(key);
+    /// Some of the sessions whose touches have to be logged because their policy has changed, and whether there may be more.
+    pub fn tend(&self, state: &RwLock<State>) -> (Vec<Key>, bool) {
+        let TouchState { policies, scan, .. } = &mut *self.held.write();
+        for (namespace, checked) in policies {
+            if std::mem::replace(checked, self.policy(*namespace)) != *checked {
+                *scan = Some((0, false));
             }
         }
-        log
-    }
-
-    /// The first touched sessions in key order. Used to log all touches before another node becomes the leader.
-    pub fn first(&self) -> Vec<Key> {
-        self.held.read().touches.keys().take(TENDED_MAX).cloned().collect()
+        let Some((from, has_found)) = *scan else { return (Vec::new(), false) };
+        let (keys, next) =
+            state.read().touched_page(from, |key, record| (self.intervals)(key.namespace(), record.idle_timeout_ms));
+        // Logging may fail, so only a pass that finds nothing is the last.
+        let has_found = has_found || !keys.is_empty();
+        *scan = next.map(|next| (next, has_found)).or(has_found.then_some((0, false)));
+        (keys, next.is_some())
     }
 }
 
@@ -213,17 +175,29 @@ pub(super) struct TouchView<'a> {
 }
 
 impl TouchView<'_> {
+    /// The record, new deadline and outcome of a command that need not be logged.
+    fn plan(&self, now: Stamp, state: &State, command: &Command) -> Option<(Arc<Record>, Stamp, Outcome)> {
+        let (key, now) = (&command.key, now.max(state.last_stamp()));
+        // A session that has just moved to another region is touched there.
+        let record = state.record(key).filter(|record| state.orders(key, record))?;
+        let known = self.deadline(now, state, key, &record);
+        let interval_ms = (self.intervals)(key.namespace(), record.idle_timeout_ms);
+        state.is_alive(now, &|_, _| known, key, &record).then_some(())?;
+        let (touch, outcome) =
+            touch::answer(now, command, &record, known.unwrap_or(record.idle_deadline), interval_ms)?;
+        (!self.held.is_under_way(key)).then_some((record, touch.deadline, outcome))
+    }
+
     /// The idle deadline of a session if it may be later than the logged one: the touched deadline, or the latest one
     /// that an earlier leader may have granted.
-    pub fn deadline(&self, now: Stamp, key: &Key, record: &Record) -> Option<Stamp> {
-        self.held.known(now, key, record, self.intervals)
+    pub fn deadline(&self, now: Stamp, state: &State, key: &Key, record: &Record) -> Option<Stamp> {
+        self.held.known(now, state, key, record, self.intervals)
     }
 }
 
 impl TouchState {
-    fn known(&self, now: Stamp, key: &Key, record: &Record, intervals: &Intervals) -> Option<Stamp> {
-        let touch = if self.touches.is_empty() { None } else { self.touches.get(key) };
-        let touched = touch.and_then(|touch| touch.of(record));
+    fn known(&self, now: Stamp, state: &State, key: &Key, record: &Record, intervals: &Intervals) -> Option<Stamp> {
+        let touched = if self.policies.is_empty() { None } else { state.touched(key, record) };
         if record.idle_deadline > now {
             return touched;
         }
@@ -244,10 +218,6 @@ impl TouchState {
     fn is_under_way(&self, key: &Key) -> bool {
         self.under_way.iter().any(|(_, keys)| keys.contains(key))
     }
-}
-
-fn extend(key: Key, Touch { version, deadline }: Touch) -> Command {
-    Command::internal(key, Op::Extend { version, deadline })
 }
 
 #[cfg(test)]

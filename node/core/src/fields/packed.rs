@@ -6,7 +6,7 @@
 
 /// An empty box stands for no pairs.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Packed(Box<[u8]>);
+pub(super) struct Packed(pub Box<[u8]>);
 
 /// Possible widths of numbers; the narrowest that fits is used. Most sessions have less than 64 KiB.
 const WIDTHS: [usize; 3] = [2, 4, 8];

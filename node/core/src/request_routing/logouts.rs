@@ -199,9 +199,9 @@ mod tests {
             if index == ops.len() as u64 {
                 logouts.observe(Tenure { term, slots_changed: 0 }, now);
             }
-            let before = state.record(&key).filter(|record| record.is_live(now)).cloned();
+            let before = state.record(&key).filter(|record| record.is_live(now));
             state.apply(now, command.clone(), &mut Vec::new());
-            let records = (before.as_deref(), &**state.record(&key).expect("a record"));
+            let records = (before.as_deref(), &*state.record(&key).expect("a record"));
             let wanted = logouts.classify(HERE, (&key, op, &command.rules), records, Some(index));
             if wanted == Some(Confirmation::Entry(index)) {
                 assert!(may_log_out(op, &command.rules, &before.expect("a session"), now), "{op:?} was not predicted");

@@ -12,7 +12,7 @@ use crate::{
     migration::NOTES,
     operations::Family,
     policy::TOMBSTONE_MS_MIN,
-    session::{Body, Fields, Incarnation, Kind, Life, Owner, Record, Used, Version},
+    session::{Body, Fields, Incarnation, Kind, Life, Owner, Record, Version},
     stored_form,
 };
 use std::sync::Arc;
@@ -122,17 +122,17 @@ impl ApplyContext<'_> {
     /// The record under `key`, if it is live at this stamp. If its deadline has passed, or its user was revoked, it
     /// is ended here.
     pub fn live(&mut self, key: &Key) -> Option<Arc<Record>> {
-        let record = self.state.records.get(key)?;
+        let (record, last_use) = self.state.records.get_with_use(key)?;
         if record.life != Life::Live {
             return None;
         }
         let overdue = !record.is_live(self.stamp);
-        if overdue || self.state.is_revoked(key, record) {
+        if overdue || self.state.is_revoked(key, &record) {
             self.end(key, overdue);
             return None;
         }
-        record.used.set();
-        Some(record.clone())
+        last_use.set();
+        Some(record)
     }
 
     /// The fields of a live record.
@@ -163,7 +163,7 @@ impl ApplyContext<'_> {
     }
 
     fn leave_tombstone(&mut self, key: &Key, expired: bool, is_renamed: bool) {
-        let Some(old) = self.state.records.get(key).cloned() else { return };
+        let Some(old) = self.state.records.get(key) else { return };
         self.replace_departed(key);
         let rules = self.rules_of(key);
         // The tombstone also outlives an incarnation that is ahead of the clock, so that the next incarnation is
@@ -276,7 +276,6 @@ impl ApplyContext<'_> {
             absolute_deadline: times.absolute_deadline,
             owner: contents.owner,
             body: Body::Hot(contents.fields),
-            used: Used::default(),
         }
     }
 
@@ -286,23 +285,18 @@ impl ApplyContext<'_> {
             self.set_aside(key);
         }
         let record = Arc::new(record);
-        record.used.set();
         let told = self.state.is_primary_of(key, &record);
         let State { records, given, index, unsaved, warmth, .. } = &mut *self.state;
         given.remove(key);
         warmth.enter(&record);
-        let before = match records.get_mut(key) {
-            Some(slot) => {
-                warmth.leave(slot);
-                index.change(key, slot, &record);
-                Some(std::mem::replace(slot, record.clone()))
+        let before = records.insert(key, record.clone());
+        match &before {
+            Some(before) => {
+                warmth.leave(before);
+                index.change(key, before, &record);
             }
-            None => {
-                index.insert(key, &record);
-                records.insert(key.clone(), record.clone());
-                None
-            }
-        };
+            None => index.insert(key, &record),
+        }
         unsaved.note(key, before.as_ref(), Some(&record), Part::of(event));
         let is_other = before.as_ref().is_none_or(|before| before.incarnation != record.incarnation);
         let edited = before.and_then(|before| Edited::between(&before, &record));

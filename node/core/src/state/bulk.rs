@@ -66,10 +66,10 @@ impl ApplyContext<'_> {
         let Some(cleared) = self.state.clears.get(&(key.namespace(), record.home)) else { return };
         // The epoch of a session that has moved may be that of another home region.
         let is_earlier = record.version.home_epoch == 0 && record.version.epoch < cleared.epoch;
-        if !is_earlier || record.life != Life::Live || !self.state.existed(record, cleared.before) {
+        if !is_earlier || record.life != Life::Live || !self.state.existed(&record, cleared.before) {
             return;
         }
-        if self.state.is_primary_of(key, record) {
+        if self.state.is_primary_of(key, &record) {
             self.end(key, false);
         } else if self.state.lacks(record.home)
             && let Some(cleared) = self.state.clears.get_mut(&(key.namespace(), record.home))
@@ -103,7 +103,7 @@ impl State {
             homes.flat_map(|(home, ..)| self.index.living_at_home(namespace, home).map(move |entry| (home, entry)));
         let mut records = entries.flat_map(|(home, entry)| self.at(entry, List::Living(home)));
         records.any(|(key, record)| {
-            key.namespace() == namespace && record.version.home_epoch > 0 && self.existed(record, before)
+            key.namespace() == namespace && record.version.home_epoch > 0 && self.existed(&record, before)
         })
     }
 

@@ -100,14 +100,14 @@ impl State {
         let Span { after, until, slots } = span;
         let mut page = HeldPage { records: Vec::new(), until: until.clone() };
         let (mut last, mut bytes) = (None, 0);
-        let here = self.records(after.as_ref()).take_while(|(key, _)| until.as_ref().is_none_or(|until| *key <= until));
+        let here = self.records(after.as_ref()).take_while(|(key, _)| until.as_ref().is_none_or(|until| key <= until));
         for (looks, (key, record)) in here.enumerate() {
             if looks == LOOKS_MAX || page.records.len() == entries_max || bytes >= bytes_max {
                 page.until = last;
                 break;
             }
             last = Some(key.clone());
-            if record.written >= since && slots.contains(key.slot()) && is_wanted(key, record) {
+            if record.written >= since && slots.contains(key.slot()) && is_wanted(&key, &record) {
                 bytes += record.body_bytes();
                 page.records.push((key.clone(), record.clone()));
             }

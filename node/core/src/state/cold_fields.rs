@@ -40,12 +40,6 @@ pub struct ColdSession {
 }
 
 impl FieldCache {
-    pub(super) fn of<'a>(records: impl Iterator<Item = &'a Arc<Record>>) -> Self {
-        let mut warmth = Self::default();
-        records.for_each(|record| warmth.enter(record));
-        warmth
-    }
-
     pub(super) fn enter(&mut self, record: &Record) {
         self.hot_bytes += record.hot_bytes();
         self.cold += u64::from(record.is_cold());
@@ -69,22 +63,22 @@ impl State {
         let (mut freed, mut looks) = (0, 0);
         while freed < bytes && looks < looks_max {
             let from = self.warmth.hand.take().map_or(Unbounded, Excluded);
-            let Some((key, record)) = self.records.range_mut((from, Unbounded)).next() else {
-                // The hand starts over. This counts as a look, so that the loop ends in an empty shard.
-                looks += 1;
-                continue;
-            };
             looks += 1;
-            self.warmth.hand = Some(key.clone());
+            // At the end the hand starts over. This counts as a look, so that the loop ends in an empty shard.
+            let Some((key, record)) = self.records.range((from, Unbounded)).next() else { continue };
             let hot_bytes = record.hot_bytes();
-            if hot_bytes == 0 || self.warmth.held.contains(key) || record.used.take() || !self.unsaved.has_saved(key) {
+            drop(record);
+            self.warmth.hand = Some(key.clone());
+            if hot_bytes == 0 || self.warmth.held.contains(&key) {
                 continue;
             }
-            // If the record is shared, evicting its fields would free nothing.
-            let Some(record) = Arc::get_mut(record) else { continue };
-            self.warmth.leave(record);
-            record.body = Body::Cold { bytes: record.body_bytes(), field_count: record.field_count() };
-            self.warmth.enter(record);
+            let may_evict = self.unsaved.has_saved(&key) && !self.records.is_borrowed(&key);
+            let unused = self.records.get_with_use(&key).filter(|(_, last_use)| !last_use.take() && may_evict);
+            let Some((record, last_use)) = unused else { continue };
+            let (head, last_use) = (Arc::new(record.head()), last_use.clone());
+            self.warmth.leave(&record);
+            self.warmth.enter(&head);
+            self.records.insert_with_use(&key, &head, last_use);
             freed += hot_bytes;
         }
         freed
@@ -105,13 +99,13 @@ impl State {
         if !self.is_still(session) {
             return;
         }
-        let record = self.records.get_mut(&session.key).or_else(|| self.slots.aside.get_mut(&session.key));
-        let Some(record) = record else { return };
-        self.warmth.leave(record);
-        let hot = Arc::make_mut(record);
-        hot.body = Body::Hot(fields);
-        hot.used.set();
-        self.warmth.enter(record);
+        let records = if self.records.contains_key(&session.key) { &mut self.records } else { &mut self.slots.aside };
+        let Some((head, last_use)) = records.get_with_use(&session.key) else { return };
+        let (record, last_use) = (Arc::new(head.with_body(Body::Hot(fields))), last_use.clone());
+        last_use.set();
+        self.warmth.leave(&head);
+        self.warmth.enter(&record);
+        records.insert_with_use(&session.key, &record, last_use);
     }
 
     /// Whether a session's fields are still on disk only and its version has not changed.
@@ -144,7 +138,7 @@ impl State {
         let sessions = queries.into_iter().filter_map(Query::session);
         let keys = sessions.filter(|(_, projection)| projection.needs_fields()).map(|(key, _)| key);
         let cold: BTreeMap<&Key, ColdSession> =
-            keys.filter_map(|key| Some((key, cold_as(key, self.records.get(key)?)?))).collect();
+            keys.filter_map(|key| Some((key, cold_as(key, &*self.records.get(key)?)?))).collect();
         cold.into_values().collect()
     }
 
@@ -176,7 +170,7 @@ impl State {
 
     /// Also what is kept aside while its slot moves: an earlier command of the same entry may begin to serve it.
     fn cold(&self, key: &Key) -> Option<ColdSession> {
-        self.record_or_aside(key).and_then(|record| cold_as(key, record))
+        self.record_or_aside(key).and_then(|record| cold_as(key, &record))
     }
 }
 

@@ -1,20 +1,18 @@
-//! An index of records by deadline: a set of `(stamp, position)` that needs 16 bytes per session.
+//! An index of records by deadline: a set of `(stamp, position)` that needs about 17 bytes per session.
 //!
 //! An entry contains a position in key order instead of a key. Records that share stamp and position share the entry,
 //! and are counted.
 
+use super::buckets::Buckets;
 use crate::ids::Stamp;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Bound::{Included, Unbounded},
-};
+use std::collections::BTreeMap;
 
 /// A stamp and the position of a [`crate::Key`].
 pub(super) type Entry = (Stamp, u64);
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Deadlines {
-    entries: BTreeSet<Entry>,
+    entries: Buckets<Entry>,
     /// For entries that several records share: the number of records minus one.
     shared: BTreeMap<Entry, u64>,
 }
@@ -28,8 +26,7 @@ impl Deadlines {
             *shared.entry(pair[0]).or_default() += 1;
         }
         entries.dedup();
-        // Building the set from sorted entries fills its nodes completely.
-        Self { entries: entries.into_iter().collect(), shared }
+        Self { entries: Buckets::of_sorted(&entries), shared }
     }
 
     pub(super) fn insert(&mut self, entry: Entry) {
@@ -44,9 +41,7 @@ impl Deadlines {
                 self.shared.remove(&entry);
             }
             Some(more) => *more -= 1,
-            None => {
-                self.entries.remove(&entry);
-            }
+            None => self.entries.remove(entry),
         }
     }
 
@@ -56,13 +51,12 @@ impl Deadlines {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.entries.is_empty()
+        self.entries.len() == 0
     }
 
     /// The entries from `from` on whose stamp is at most `until`, in order.
     pub(super) fn until(&self, until: Stamp, from: Option<Entry>) -> impl Iterator<Item = Entry> {
-        let entries = self.entries.range((from.map_or(Unbounded, Included), Unbounded));
-        entries.copied().take_while(move |(stamp, _)| *stamp <= until)
+        self.entries.starting_at(from.unwrap_or_default()).take_while(move |(stamp, _)| *stamp <= until)
     }
 }
 

@@ -18,7 +18,7 @@ impl State {
             let (sequence, sum) = digests.entry(key.slot()).or_default();
             *sequence = record.version.sequence.max(*sequence);
             if record.life == Life::Live {
-                *sum = digest::share(key, record).wrapping_add(*sum);
+                *sum = digest::share(&key, &record).wrapping_add(*sum);
             }
         }
         digests.into_iter().map(|(slot, (sequence, sum))| SlotDigest { slot, sequence, sum }).collect()
@@ -42,7 +42,7 @@ impl State {
                     return false;
                 }
                 if record.life == Life::Live {
-                    here = here.wrapping_add(digest::share(key, record));
+                    here = here.wrapping_add(digest::share(&key, &record));
                 }
             }
             here != sum
@@ -51,7 +51,7 @@ impl State {
     }
 
     /// The records in these slots that this region and another one both hold.
-    fn shared_in(&self, (first, last): (Slot, Slot), other: RegionId) -> impl Iterator<Item = (&Key, &Arc<Record>)> {
+    fn shared_in(&self, (first, last): (Slot, Slot), other: RegionId) -> impl Iterator<Item = (Key, Arc<Record>)> {
         let from = Key::lowest(position(first, NamespaceId(0), 0));
         let here = self.records.range(from..).take_while(move |(key, _)| key.slot() <= last);
         here.filter(move |(key, record)| self.residency.is_shared((self.region, other), key, record))

@@ -44,6 +44,7 @@ impl State {
         records.retain_mut(|(key, record)| {
             let Some(edit) = edits.get(key) else { return true };
             let known = self.records.get(key).filter(|known| known.life == Life::Live);
+            let known = known.as_deref();
             // Changes arrive a second time after a copy. A merge would ignore them, too.
             if known.is_some_and(|known| known.incarnation == record.incarnation && known.version > record.version) {
                 return false;

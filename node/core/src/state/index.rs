@@ -6,6 +6,7 @@
 
 use super::{
     deadlines::{Deadlines, Entry},
+    records::Records,
     tombstone_collection::refused_at,
 };
 use crate::{
@@ -17,7 +18,6 @@ use crate::{
 use std::{
     collections::{BTreeMap, BTreeSet},
     iter::Peekable,
-    sync::Arc,
 };
 
 /// The live sessions of a namespace.
@@ -132,11 +132,12 @@ fn owner(record: &Record) -> Option<&Owner> {
 
 impl Index {
     /// Builds the index of these records, faster than by single inserts.
-    pub(super) fn of(records: &BTreeMap<Key, Arc<Record>>) -> Self {
+    pub(super) fn of(records: &Records) -> Self {
         let mut index = Self::default();
         let mut living: BTreeMap<(NamespaceId, RegionId), Vec<Entry>> = BTreeMap::new();
         let (mut dead, mut refused) = (Vec::new(), Vec::new());
-        for (key, record) in records {
+        for (key, record) in records.iter() {
+            let (key, record) = (&key, &*record);
             index.insert_owner(key, owner(record));
             index.note_frozen(key, false, record.is_frozen());
             match RecordLocation::of(record) {

@@ -19,7 +19,8 @@ impl State {
         sender: (RegionId, &HomeEpochs),
         (key, record): &(Key, Record),
     ) -> Option<Refusal> {
-        let known = self.records.get(key).map(|known| &**known);
+        let known = self.records.get(key);
+        let known = known.as_deref();
         let refusal = self.refusal_for_record(sender, key, known, record)?;
         self.result_of_applying(now, sender.0, key, record).map(|_| refusal)
     }
@@ -34,7 +35,8 @@ impl State {
         key: &Key,
         record: &Record,
     ) -> bool {
-        let known = self.records.get(key).map(|known| &**known);
+        let known = self.records.get(key);
+        let known = known.as_deref();
         let is_replaced = |known: &Record| {
             (known.home, self.written_for(key, known)) == (home, home) && known.incarnation < record.incarnation
         };

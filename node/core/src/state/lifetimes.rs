@@ -48,7 +48,7 @@ impl ApplyContext<'_> {
 
     pub(super) fn logout_version(&self, key: &Key) -> Outcome {
         let record = self.state.records.get(key).filter(|record| !record.is_brief());
-        record.map_or(Outcome::Nothing, |record| written(record))
+        record.map_or(Outcome::Nothing, |record| written(&record))
     }
 
     /// Ends a session that the leader found overdue, unless it was written or got a later deadline since.
@@ -66,7 +66,7 @@ impl ApplyContext<'_> {
     /// Extends the idle deadline to what a leader has already confirmed, even if the stamp is past the old deadline:
     /// nobody was told yet that the session has ended, otherwise its end would be in the log.
     pub(super) fn extend(&mut self, key: &Key, version: Option<Version>, deadline: Stamp) -> Outcome {
-        let Some(old) = self.state.records.get(key).cloned() else { return Outcome::Count(0) };
+        let Some(old) = self.state.records.get(key) else { return Outcome::Count(0) };
         let bound = if self.state.plants.has(Bug::TouchPastAbsolute) { Stamp::MAX } else { old.absolute_deadline };
         let idle_deadline = deadline.min(bound);
         let same = self.state.orders(key, &old)

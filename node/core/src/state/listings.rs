@@ -10,7 +10,7 @@ use crate::{
 use std::sync::Arc;
 
 /// A step of a scan: the position and the record there.
-type Step<'a> = (Cursor, &'a Key, &'a Arc<Record>);
+type Step = (Cursor, Key, Arc<Record>);
 
 /// Up to this number of sessions in a namespace, a random one is chosen from a list of all.
 const DRAWN_BY_COUNTING_MAX: u64 = 4_096;
@@ -75,8 +75,8 @@ impl State {
             }
             looked += 1;
             last = Some(here);
-            if self.is_alive(now, touched, key, record) && passes(touched, filter, key, record) {
-                take(key, record);
+            if self.is_alive(now, touched, &key, &record) && passes(touched, filter, &key, &record) {
+                take(&key, &record);
                 taken += 1;
             }
         }
@@ -89,13 +89,13 @@ impl State {
         namespace: NamespaceId,
         filter: &Filter,
         from: Cursor,
-    ) -> Box<dyn Iterator<Item = Step<'a>> + 'a> {
+    ) -> Box<dyn Iterator<Item = Step> + 'a> {
         let sessions = self.usage(namespace).sessions;
         if sessions == 0 {
             return Box::new(std::iter::empty());
         }
         let position = Slot::new(from.slot).map_or(u64::MAX, |slot| position(slot, namespace, from.hash));
-        let step = |key: &'a Key| self.records.get(key).map(|record| (by_key(key), key, record));
+        let step = |key: &'a Key| self.records.get(key).map(|record| (by_key(key), key.clone(), record));
         match filter {
             Filter { user: Some(user), .. } => {
                 Box::new(self.index.user(namespace, digest::bytes(user), Key::lowest(position)).filter_map(step))
@@ -108,28 +108,28 @@ impl State {
                 let entries = self.index.living(namespace, until, Some((from.deadline, position)));
                 let records = entries.flat_map(move |entry| self.living_at(entry).map(move |found| (entry.0, found)));
                 let ours = records.filter(move |(_, (key, _))| key.namespace() == namespace);
-                Box::new(ours.map(|(deadline, (key, record))| (Cursor { deadline, ..by_key(key) }, key, record)))
+                Box::new(ours.map(|(deadline, (key, record))| (Cursor { deadline, ..by_key(&key) }, key, record)))
             }
             Filter { user: None, label: None, expiring_before: None, .. } if sessions <= SORTED_MAX => {
                 let mut records: Vec<_> =
                     self.living_in(namespace).filter(|(key, _)| key.position() >= position).collect();
-                records.sort_unstable_by_key(|(key, _)| *key);
-                Box::new(records.into_iter().map(|(key, record)| (by_key(key), key, record)))
+                records.sort_unstable_by(|(left, _), (right, _)| left.cmp(right));
+                Box::new(records.into_iter().map(|(key, record)| (by_key(&key), key, record)))
             }
             Filter { user: None, label: None, expiring_before: None, .. } => {
-                Box::new(self.from(namespace, from).map(|(key, record)| (by_key(key), key, record)))
+                Box::new(self.from(namespace, from).map(|(key, record)| (by_key(&key), key, record)))
             }
         }
     }
 
     /// The live records of a namespace by deadline.
-    fn living_in(&self, namespace: NamespaceId) -> impl Iterator<Item = (&Key, &Arc<Record>)> {
+    fn living_in(&self, namespace: NamespaceId) -> impl Iterator<Item = (Key, Arc<Record>)> {
         let records = self.index.living(namespace, NEVER, None).flat_map(move |entry| self.living_at(entry));
         records.filter(move |(key, _)| key.namespace() == namespace)
     }
 
     /// All records of a namespace in key order, tombstones included, from a position on.
-    fn from(&self, namespace: NamespaceId, from: Cursor) -> impl Iterator<Item = (&Key, &Arc<Record>)> {
+    fn from(&self, namespace: NamespaceId, from: Cursor) -> impl Iterator<Item = (Key, Arc<Record>)> {
         (from.slot..SLOTS).filter_map(Slot::new).flat_map(move |slot| {
             let hash = if slot.number() == from.slot { from.hash } else { 0 };
             self.of_slot(slot, namespace, hash)
@@ -142,7 +142,7 @@ impl State {
         slot: Slot,
         namespace: NamespaceId,
         hash: u64,
-    ) -> impl Iterator<Item = (&Key, &Arc<Record>)> {
+    ) -> impl Iterator<Item = (Key, Arc<Record>)> {
         let from = Key::lowest(position(slot, namespace, hash));
         let until = move |key: &Key| key.slot() == slot && key.namespace_bits() == Key::bits_of(namespace);
         let here = self.records.range(from..).take_while(move |(key, _)| until(key));
@@ -156,14 +156,14 @@ impl State {
         let found = if sessions <= DRAWN_BY_COUNTING_MAX {
             let records = self.living_in(namespace);
             let alive: Vec<_> = records.filter(|(key, record)| self.is_alive(now, touched, key, record)).collect();
-            alive.get((seed % (alive.len() as u64).max(1)) as usize).copied()
+            alive.get((seed % (alive.len() as u64).max(1)) as usize).cloned()
         } else {
             let first = (seed % u64::from(SLOTS)) as u16;
             let slots = (first..SLOTS).chain(0..first).filter_map(Slot::new);
             let mut records = slots.flat_map(|slot| self.of_slot(slot, namespace, 0));
             records.find(|(key, record)| self.is_alive(now, touched, key, record))
         };
-        let lines = found.and_then(|(key, record)| line(touched, key, record)).into_iter().collect();
+        let lines = found.and_then(|(key, record)| line(touched, &key, &record)).into_iter().collect();
         Answer::Page { lines, next: None }
     }
 }

@@ -7,6 +7,7 @@
 //! `cold_fields` decides which fields stay in memory.
 
 mod apply_context;
+mod buckets;
 mod bulk;
 mod catch_up;
 mod cold_fields;
@@ -21,6 +22,7 @@ mod edits;
 mod hashes;
 mod home_listing;
 mod index;
+mod last_use;
 mod legacy;
 mod lifetimes;
 mod listings;
@@ -30,6 +32,7 @@ mod number;
 mod outbox;
 mod prepared;
 mod read;
+mod records;
 mod region_return;
 mod residency;
 pub mod revocations;
@@ -47,6 +50,7 @@ mod strings;
 mod tests;
 mod tombstone_collection;
 mod tombstone_move;
+mod touches;
 mod transaction;
 mod transient;
 mod user_erasure;
@@ -92,6 +96,7 @@ use deadlines::Entry;
 use deduplication::{AnswerStore, Recall, needs_record};
 use dirty_records::{DirtyRecords, Part};
 use index::{Index, List};
+use records::Records;
 use revocations::Revocations;
 use slot_numbers::SlotNumbers;
 use slots::Slots;
@@ -208,7 +213,7 @@ pub struct State {
     /// tombstones.
     swept_at: Stamp,
     last_stamp: Stamp,
-    records: BTreeMap<Key, Arc<Record>>,
+    records: Records,
     /// The last version sequence used in each slot.
     sequences: SlotNumbers,
     /// How often users were revoked.
@@ -304,19 +309,19 @@ impl State {
     /// The answer to a repeated write that once was in conflict with the session, with the record of now.
     fn conflict(&self, key: &Key) -> Refusal {
         let Some(record) = self.record(key).filter(|record| record.life == Life::Live) else { return Refusal::Gone };
-        match View::of(record, &Projection::Whole, record.idle_deadline) {
+        match View::of(&record, &Projection::Whole, record.idle_deadline) {
             Ok(current) => Refusal::Conflict { current: Box::new(current) },
             Err(refusal) => refusal,
         }
     }
 
-    /// The record under `key`: live, overdue or a tombstone.
-    pub fn record(&self, key: &Key) -> Option<&Arc<Record>> {
+    /// The record under `key`: live, overdue or a tombstone. A small one is copied for each call.
+    pub fn record(&self, key: &Key) -> Option<Arc<Record>> {
         self.records.get(key)
     }
 
     /// All records in key order, starting after `after` or with the first.
-    pub fn records(&self, after: Option<&Key>) -> impl Iterator<Item = (&Key, &Arc<Record>)> {
+    pub fn records(&self, after: Option<&Key>) -> impl Iterator<Item = (Key, Arc<Record>)> {
         use std::ops::Bound::{Excluded, Unbounded};
         self.records.range((after.map_or(Unbounded, Excluded), Unbounded))
     }
@@ -385,10 +390,7 @@ impl State {
         let homes = self.rights.iter().filter(|(_, right)| right.acts).map(|(home, _)| *home);
         let entries = homes.flat_map(|home| self.index.due(home, now).map(move |entry| (home, entry)));
         let due = entries.flat_map(|(home, entry)| self.at(entry, List::Living(home)));
-        due.filter(|(key, record)| self.orders(key, record))
-            .take(max)
-            .map(|(key, record)| (key.clone(), record.clone()))
-            .collect()
+        due.filter(|(key, record)| self.orders(key, record)).take(max).collect()
     }
 
     /// Removes a record completely.
@@ -402,15 +404,13 @@ impl State {
     }
 
     /// The records of an index entry `(stamp, position)`: one, unless the hashes of ids collide.
-    fn at(&self, (stamp, position): Entry, list: List) -> impl Iterator<Item = (&Key, &Arc<Record>)> {
-        let here = self.records.range(Key::lowest(position)..).take_while(move |(key, _)| key.position() == position);
-        here.filter(move |(_, record)| index::is_at(record, list, stamp))
+    fn at(&self, (stamp, position): Entry, list: List) -> impl Iterator<Item = (Key, Arc<Record>)> {
+        self.records.at(position).filter(move |(_, record)| index::is_at(record, list, stamp))
     }
 
     /// Like [`State::at`], for live records of any home region.
-    fn living_at(&self, (stamp, position): Entry) -> impl Iterator<Item = (&Key, &Arc<Record>)> {
-        let here = self.records.range(Key::lowest(position)..).take_while(move |(key, _)| key.position() == position);
-        here.filter(move |(_, record)| record.life == Life::Live && record.deadline() == stamp)
+    fn living_at(&self, (stamp, position): Entry) -> impl Iterator<Item = (Key, Arc<Record>)> {
+        self.records.at(position).filter(move |(_, record)| record.life == Life::Live && record.deadline() == stamp)
     }
 
     /// The next version sequence of a slot, higher than `above`.

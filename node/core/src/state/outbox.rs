@@ -28,7 +28,7 @@ impl State {
         let is_listed = |record: &Arc<Record>| {
             [record.home, self.written_for(key, record)].iter().any(|home| unreconciled.contains_key(home))
         };
-        !unreconciled.is_empty() && self.records.get(key).is_some_and(is_listed)
+        !unreconciled.is_empty() && self.records.get(key).as_ref().is_some_and(is_listed)
     }
 
     /// The record under `key` and the home region that it was written for, if it may be an unreconciled write.
@@ -36,12 +36,12 @@ impl State {
         &self,
         key: &Key,
         unreconciled: &BTreeMap<RegionId, Stamp>,
-    ) -> Option<(RegionId, &Arc<Record>)> {
+    ) -> Option<(RegionId, Arc<Record>)> {
         if unreconciled.is_empty() {
             return None;
         }
         let record = self.records.get(key)?;
-        let home = self.written_for(key, record);
+        let home = self.written_for(key, &record);
         let is_earlier = record.version.epoch < self.promised(home) || record.home != home;
         (self.lacks(home) && is_earlier && record.written >= *unreconciled.get(&home)?).then_some((home, record))
     }
@@ -79,8 +79,8 @@ impl ApplyContext<'_> {
         let identity = |record: &Record| (record.incarnation, record.version, record.life.get());
         let Some((home, known)) = self.state.unreconciled_write(key, unreconciled) else { return };
         let is_erased = self.state.is_erased(key.namespace(), known.owner.as_deref());
-        if identity(known) != identity(next) && !is_erased && !self.state.plants.has(Bug::NoOutbox) {
-            let known = Record::clone(known);
+        if identity(&known) != identity(next) && !is_erased && !self.state.plants.has(Bug::NoOutbox) {
+            let known = Record::clone(&known);
             // If there is an item already, it has been replaced before, by a record of another region.
             self.state.outbox.entry(home).or_default().entry(key.clone()).or_insert(known);
         }
@@ -89,7 +89,7 @@ impl ApplyContext<'_> {
     /// Moves the outbox of a home region to the journal. A shard that takes over has nobody to reconcile it with.
     pub(super) fn journal_outbox(&mut self, home: RegionId) {
         for (key, lost) in self.state.outbox.remove(&home).unwrap_or_default() {
-            if let Some(current) = self.state.records.get(&key).cloned() {
+            if let Some(current) = self.state.records.get(&key) {
                 self.journal_replaced(home, &key, &lost, &current);
             }
         }

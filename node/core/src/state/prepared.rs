@@ -43,7 +43,8 @@ impl ApplyContext<'_> {
 
     /// Whether an operation computes with a value that only the encode stage can read. Its session's fields are in memory.
     fn is_hidden_from(&self, key: &Key, op: &Op) -> bool {
-        let fields = || Self::fields(self.state.records.get(key).filter(|record| record.life == Life::Live)?).ok();
+        let live = std::cell::LazyCell::new(|| self.state.records.get(key).filter(|record| record.life == Life::Live));
+        let fields = || live.as_ref()?.fields();
         let is_field_hidden = |name: &[u8]| fields().and_then(|fields| fields.get(name)).is_some_and(is_stored);
         match op {
             // These would store a value as it was sent that looks like a stored one.

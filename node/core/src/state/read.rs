@@ -120,7 +120,8 @@ impl State {
     }
 
     fn get(&self, now: Stamp, touched: Touched<'_>, key: &Key, projection: &Projection) -> (Answer, Option<Key>) {
-        let Some(record) = self.record(key).filter(|record| record.life == Life::Live) else {
+        let Some((record, last_use)) = &self.records.get_with_use(key).filter(|(record, _)| record.life == Life::Live)
+        else {
             return (Answer::Record(None), None);
         };
         if is_overdue(now, touched, key, record) {
@@ -130,13 +131,13 @@ impl State {
             return (Answer::Record(None), None);
         }
         if projection.needs_fields() {
-            record.used.set_read(now.saturating_sub(record.written));
+            last_use.set_read(now.saturating_sub(record.written));
         } else {
-            record.used.set();
+            last_use.set();
         }
         let mut view = View::of(record, projection, idle_deadline(touched, key, record)).ok();
         if let (Projection::LastUse, Some(view)) = (projection, &mut view) {
-            view.written = view.written.saturating_add(record.used.read_after_ms());
+            view.written = view.written.saturating_add(last_use.read_after_ms());
         }
         (Answer::Record(view.map(Box::new)), None)
     }
@@ -151,7 +152,7 @@ impl State {
         let (answer, hidden) = self.get(now, touched, key, projection);
         let Answer::Record(view) = answer else { return (answer, hidden) };
         let known = self.record(key).map(|record| {
-            let Record { incarnation, version, .. } = **record;
+            let Record { incarnation, version, .. } = *record;
             Token { incarnation, version, ended: view.is_none() }
         });
         // A session that is no longer known has ended.

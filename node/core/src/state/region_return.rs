@@ -58,7 +58,7 @@ impl ApplyContext<'_> {
         let mut tally = Tally::default();
         for Orphaned { key, mine, base } in orphans {
             self.supersede_stale_expiry(key, mine);
-            let (current, edition) = (self.state.records.get(key).cloned(), self.state.edition);
+            let (current, edition) = (self.state.records.get(key), self.state.edition);
             let orphan = Orphan { mine, base: base.as_ref(), current: current.as_deref(), edition };
             let settled = match how {
                 // Nobody destroys entries of the journal.
@@ -92,11 +92,11 @@ impl ApplyContext<'_> {
 
     /// Writes an orphan again under this shard's epoch, if it is the session's current version.
     fn adopt_write(&mut self, key: &Key, orphan: &Record) {
-        let is_current = |current: &&Arc<Record>| {
+        let is_current = |current: &Arc<Record>| {
             let is_live = current.life == Life::Live && self.state.is_primary_of(key, current);
             is_live && (current.incarnation, current.version) == (orphan.incarnation, orphan.version)
         };
-        let Some(current) = self.state.records.get(key).filter(is_current).cloned() else { return };
+        let Some(current) = self.state.records.get(key).filter(is_current) else { return };
         if key.namespace() != JOURNAL && !self.state.plants.has(Bug::OrphansKeepEpoch) {
             let version = self.next_version(key, current.home, current.version);
             self.place(key, Record { version, life: Life::Live.into(), ..Record::clone(&current) }, Event::Touched);
@@ -111,7 +111,7 @@ impl ApplyContext<'_> {
         if self.state.edition < Edition::Format12 || !incoming.is_expiry() {
             return;
         }
-        let Some(known) = self.state.records.get(key).filter(|known| self.state.orders(key, known)).cloned() else {
+        let Some(known) = self.state.records.get(key).filter(|known| self.state.orders(key, known)) else {
             return;
         };
         let is_fenced = self.state.acts_for(known.home).is_some_and(|epoch| incoming.version.epoch < epoch);

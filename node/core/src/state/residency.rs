@@ -12,7 +12,7 @@ use crate::{
     command::{Command, Op, Outcome, Refusal},
     ids::{Key, NamespaceId, RegionId},
     residency::{Residency, aside, is_outline},
-    session::{Body, Fields, Kind, Life, Record, Used, Version},
+    session::{Body, Fields, Kind, Life, Record, Version},
     state::{Event, JOURNAL, Right},
 };
 use std::sync::Arc;
@@ -80,7 +80,7 @@ impl State {
             return has_travelled || known.is_some();
         }
         let is_same = |known: &Arc<Record>| known.life == Life::Live && known.incarnation == record.incarnation;
-        let has_left = known.is_some_and(|known| is_same(known) && self.may_hold(key, known));
+        let has_left = known.is_some_and(|known| is_same(&known) && self.may_hold(key, &known));
         // An earlier copy may still come from a third region of this area, unless all have told what they had by then.
         has_travelled && (has_left || !is_outline(record) && record.written > self.swept.through)
     }
@@ -98,7 +98,7 @@ impl State {
         self.index.homes().filter(|(home, namespace, _)| !self.residency.allows(self.region, *namespace, *home))
     }
 
-    fn strays_of(&self, home: RegionId, namespace: NamespaceId) -> impl Iterator<Item = (&Key, &Arc<Record>)> {
+    fn strays_of(&self, home: RegionId, namespace: NamespaceId) -> impl Iterator<Item = (Key, Arc<Record>)> {
         let theirs = self.index.living_at_home(namespace, home).flat_map(move |at| self.at(at, List::Living(home)));
         theirs.filter(move |(key, record)| key.namespace() == namespace && !self.may_hold(key, record))
     }
@@ -154,8 +154,8 @@ impl ApplyContext<'_> {
     /// any other, so that it is found when the right to act changes hands.
     pub(super) fn set_aside(&mut self, key: &Key) {
         let state = &*self.state;
-        let is_news = |known: &&Arc<Record>| state.orders(key, known) && !state.swept.covers(known);
-        let Some(old) = state.records.get(key).filter(is_news).cloned() else { return };
+        let is_news = |known: &Arc<Record>| state.orders(key, known) && !state.swept.covers(known);
+        let Some(old) = state.records.get(key).filter(is_news) else { return };
         let Life::Dead { collect_at, expired: false, .. } = old.life.get() else { return };
         let (key, at) = (aside(key), self.stamp);
         if state.records.get(&key).is_none_or(|before| before.incarnation < old.incarnation) {
@@ -183,7 +183,6 @@ impl ApplyContext<'_> {
             absolute_deadline: at.saturating_add(self.rules.absolute_ms),
             owner: None,
             body: Body::Hot(Fields::new()),
-            used: Used::default(),
         };
         self.place(key, tombstone, Event::Del);
         Ok(Outcome::Done)

@@ -401,9 +401,9 @@ impl State {
     }
 
     /// The user's sessions that are revoked but not ended, whichever region orders them.
-    pub(super) fn hidden(&self, namespace: NamespaceId, user: &[u8]) -> impl Iterator<Item = (&Key, &Record)> {
+    pub(super) fn hidden(&self, namespace: NamespaceId, user: &[u8]) -> impl Iterator<Item = (&Key, Arc<Record>)> {
         let theirs = self.index.user(namespace, self.residency.user_hash(user), Key::lowest(0));
-        let theirs = theirs.filter_map(|key| self.records.get(key).map(|record| (key, &**record)));
+        let theirs = theirs.filter_map(|key| self.records.get(key).map(|record| (key, record)));
         theirs.filter(|(key, record)| record.life == Life::Live && self.is_revoked(key, record))
     }
 

@@ -60,9 +60,9 @@ impl State {
     }
 
     /// The local record that `record` would take away from this shard, if this shard is its primary until then.
-    pub(super) fn taken_away(&self, key: &Key, record: &Record) -> Option<&Arc<Record>> {
+    pub(super) fn taken_away(&self, key: &Key, record: &Record) -> Option<Arc<Record>> {
         let known = self.records.get(key).filter(|known| known.home != record.home)?;
-        (self.is_primary_of(key, known) && !self.is_primary_of(key, record)).then_some(known)
+        (self.is_primary_of(key, &known) && !self.is_primary_of(key, record)).then_some(known)
     }
 
     /// Whether `record`, which takes a session away, follows from a move of the version that this shard has.
@@ -131,7 +131,7 @@ impl ApplyContext<'_> {
 
     fn frozen(&self, key: &Key, pending: PendingMove) -> Option<Record> {
         let record = self.state.records.get(key).filter(|_| self.state.pending_move(key) == Some(pending))?;
-        Some(Record::clone(record))
+        Some(Record::clone(&record))
     }
 
     /// Stores and sends a record that this shard wrote for the home region `from`, and notes that if it has another.
@@ -156,11 +156,11 @@ impl ApplyContext<'_> {
     /// learn from it where the session went. If it had written to the session without the others knowing, its value goes to
     /// the journal.
     pub(super) fn place_received(&mut self, key: &Key, record: Record, event: Event) {
-        let lost = self.state.taken_away(key, &record).filter(|_| self.state.edition >= Edition::Format4).cloned();
+        let lost = self.state.taken_away(key, &record).filter(|_| self.state.edition >= Edition::Format4);
         let Some(lost) = lost else {
             let state = &*self.state;
             let is_of_area = |known: &Arc<Record>| known.life == Life::Live && state.may_hold(key, known);
-            if state.is_relayed(state.region, key, &record) && state.records.get(key).is_some_and(is_of_area) {
+            if state.is_relayed(state.region, key, &record) && state.records.get(key).as_ref().is_some_and(is_of_area) {
                 self.place_and_send(key, record, event);
             } else {
                 self.place(key, record, event);

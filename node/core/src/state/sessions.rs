@@ -69,7 +69,7 @@ impl ApplyContext<'_> {
                 }
                 self.update(key, if_version, expiry, owner, "hset", |old| patched(old, &set, &remove))?;
                 self.rename(key, &to, false)?;
-                self.state.record(&to).map(|record| written(record)).ok_or(Refusal::Gone)
+                self.state.record(&to).map(|record| written(&record)).ok_or(Refusal::Gone)
             }
             Op::Copy { to, replace } => self.copy(key, &to, replace),
             Op::CopyIn { view, replace } => self.copy_in(key, *view, replace),

@@ -6,7 +6,9 @@
 //! an entry in `holds` was never moved. Any shard would serve it, but only the shard that got it when the region was
 //! founded is asked for it. So a shard without moves needs only an empty map.
 
-use super::{Arrival, Departure, Edition, Revocation, State, apply_context::ApplyContext, dirty_records::Part};
+use super::{
+    Arrival, Departure, Edition, Revocation, State, apply_context::ApplyContext, dirty_records::Part, records::Records,
+};
 use crate::{
     change_feed::FeedBounds,
     command::{Op, Outcome, Refusal},
@@ -84,7 +86,7 @@ pub struct SlotPage {
 pub(super) struct Slots {
     pub holds: BTreeMap<Slot, SlotState>,
     /// The records of frozen and arriving slots.
-    pub aside: BTreeMap<Key, Arc<Record>>,
+    pub aside: Records,
     /// Everything else that belongs to these slots.
     pub belongings: BTreeMap<Slot, SlotMetadata>,
 }
@@ -158,7 +160,7 @@ impl State {
     }
 
     /// The record under `key`, even if it is kept aside.
-    pub fn record_or_aside(&self, key: &Key) -> Option<&Arc<Record>> {
+    pub fn record_or_aside(&self, key: &Key) -> Option<Arc<Record>> {
         self.records.get(key).or_else(|| self.slots.aside.get(key))
     }
 
@@ -173,14 +175,14 @@ impl State {
         for slot in slots {
             let frozen = matches!(self.slots.holds.get(slot), Some(SlotState::Frozen { .. }));
             let from = if frozen { &self.slots.aside } else { &self.records };
-            for (key, record) in from.range(span(*slot)).filter(|(key, _)| after.is_none_or(|after| *key > after)) {
+            for (key, record) in from.range(span(*slot)).filter(|(key, _)| after.is_none_or(|after| key > after)) {
                 if bytes >= bounds.bytes_max || page.records.len() + page.others.len() == bounds.entries_max {
                     page.until = last;
                     return page;
                 }
                 if record.written >= since {
                     bytes += RECORD_OVERHEAD_BYTES + record.body_bytes();
-                    page.records.push((key.clone(), (**record).clone()));
+                    page.records.push((key.clone(), Arc::unwrap_or_clone(record)));
                 } else if frozen {
                     bytes += key.id().len() as u64;
                     page.others.push(key.clone());
@@ -200,7 +202,7 @@ impl State {
     fn contents(&self, slot: Slot) -> Contents {
         let nothing = SlotMetadata::default();
         let belongings = self.slots.belongings.get(&slot).unwrap_or(&nothing);
-        let records = self.slots.aside.range(span(slot)).map(|(key, record)| digest::whole(key, record));
+        let records = self.slots.aside.range(span(slot)).map(|(key, record)| digest::whole(&key, &record));
         let records = records.fold(0_u64, u64::wrapping_add);
         let digest = u128::from(records) << 64 | u128::from(belongings.digest());
         Contents { digest, sequence: belongings.sequence, stamp: belongings.stamp, rights: self.rights_digest() }
@@ -209,7 +211,7 @@ impl State {
     /// Stops serving a slot and keeps its contents aside.
     fn set_aside(&mut self, slot: Slot, stamp: Stamp) {
         let mut revocations = BTreeMap::new();
-        for (key, record) in take_out(&mut self.records, slot) {
+        for (key, record) in self.records.take_out(span(slot)) {
             self.index.remove(&key, &record);
             if let Some(owner) = record.owner.as_deref().filter(|_| record.life == Life::Live)
                 && let Some(revocation) =
@@ -217,7 +219,7 @@ impl State {
             {
                 revocations.insert((key.namespace(), owner.user.clone()), revocation.clone());
             }
-            self.slots.aside.insert(key, record);
+            self.slots.aside.insert(&key, record);
         }
         let mut arrivals = Vec::new();
         let arrived: Vec<_> = self.moves.arrivals.extract_if(.., |_, arrival| arrival.slot == slot).collect();
@@ -248,14 +250,14 @@ impl State {
         for (namespace, user, revocation) in revocations {
             self.revocations.learn(namespace, &self.residency.revoked_as(namespace, &user), &revocation);
         }
-        for (key, record) in take_out(&mut self.slots.aside, slot) {
+        for (key, record) in self.slots.aside.take_out(span(slot)) {
             self.index.insert(&key, &record);
             let revoked = record.life == Life::Live && self.is_revoked(&key, &record);
             if let Some(owner) = record.owner.as_deref().filter(|_| revoked) {
                 let user = self.residency.revoked_as(key.namespace(), &owner.user);
                 self.leftovers.insert((key.namespace(), user.into()));
             }
-            self.records.insert(key, record);
+            self.records.insert(&key, record);
         }
         if sequence > 0 {
             let known = self.sequences.get_mut(slot);
@@ -292,7 +294,8 @@ impl State {
 
     /// Drops some of the records that are kept aside of a slot.
     fn forget_aside_if(&mut self, slot: Slot, is_gone: impl Fn(&Key) -> bool) {
-        for (key, record) in self.slots.aside.extract_if(span(slot), |key, _| is_gone(key)) {
+        for (key, record) in Vec::from_iter(self.slots.aside.range(span(slot)).filter(|(key, _)| is_gone(key))) {
+            self.slots.aside.remove(&key);
             self.warmth.leave(&record);
             self.unsaved.note(&key, Some(&record), None, Part::Body);
         }
@@ -377,11 +380,11 @@ impl ApplyContext<'_> {
             let record = Arc::new(record);
             let State { slots, unsaved, warmth, .. } = &mut *self.state;
             if let Some(known) = slots.aside.get(&key) {
-                warmth.leave(known);
+                warmth.leave(&known);
             }
             warmth.enter(&record);
-            unsaved.note(&key, slots.aside.get(&key), Some(&record), Part::Body);
-            slots.aside.insert(key, record);
+            unsaved.note(&key, slots.aside.get(&key).as_ref(), Some(&record), Part::Body);
+            slots.aside.insert(&key, record);
         }
         self.state.slots.belongings.extend(belongings.into_iter().filter(|(slot, _)| slots.contains_key(slot)));
         settled.into_iter().for_each(|(origin, settled)| self.state.answers.settle(origin, settled));
@@ -394,10 +397,11 @@ impl Slots {
     pub(super) fn restore(
         holds: BTreeMap<Slot, SlotState>,
         belongings: BTreeMap<Slot, SlotMetadata>,
-        records: &mut BTreeMap<Key, Arc<Record>>,
+        records: &mut Records,
     ) -> Self {
         let not_served = holds.iter().filter(|(_, hold)| !hold.serves());
-        let aside = not_served.flat_map(|(slot, _)| take_out(records, *slot)).collect();
+        let aside = not_served.flat_map(|(slot, _)| records.take_out(span(*slot)));
+        let aside = aside.map(|(key, record)| (key, Arc::unwrap_or_clone(record))).collect();
         Self { holds, aside, belongings }
     }
 }

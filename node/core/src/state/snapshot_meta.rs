@@ -120,9 +120,8 @@ impl State {
             clears,
             copied,
         } = meta;
-        let mut records: BTreeMap<Key, Arc<Record>> =
-            records.into_iter().map(|(key, record)| (key, Arc::new(record))).collect();
-        let warmth = FieldCache::of(records.values());
+        let mut warmth = FieldCache::default();
+        let mut records = records.into_iter().inspect(|(_, record)| warmth.enter(record)).collect();
         let slots = Slots::restore(holds, belongings, &mut records);
         let index = Index::of(&records);
         let answers = AnswerStore::of(answers);

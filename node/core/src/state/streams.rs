@@ -52,6 +52,7 @@ impl State {
 
     fn not_ordered(&self, key: &Key) -> Option<Refusal> {
         let known = self.records.get(key);
+        let known = known.as_deref();
         let home = known.map_or(self.region, |record| record.home);
         match self.acts_for(home).filter(|_| known.is_none_or(|record| self.may_hold(key, record))) {
             Some(_) => known.and_then(|record| record.life.destination()).map(|home| Refusal::Elsewhere { home }),
@@ -118,16 +119,16 @@ impl State {
         // Earlier formats ignore a replica that is overdue. But this region's clock may be ahead, and its cursor claims the record.
         let is_overdue = self.edition < Edition::Format12
             && !self.is_primary_of(key, record)
-            && !is_admissible(record, known.map(|known| &**known), now);
+            && !is_admissible(record, known.as_deref(), now);
         if is_overdue || !self.takes(from, key, record) {
             return None;
         }
         let Some(known) = known else { return Some((record.clone(), told_as(record))) };
-        if self.edition < Edition::Format12 && self.has_stayed(known, record) {
+        if self.edition < Edition::Format12 && self.has_stayed(&known, record) {
             return None;
         }
-        if is_touch(known, record) {
-            if known.home == record.home && !is_alike(known, record) {
+        if is_touch(&known, record) {
+            if known.home == record.home && !is_alike(&known, record) {
                 // A version identifies one body, so the copy here is damaged.
                 return Some((record.clone(), told_as(record)));
             }
@@ -135,9 +136,9 @@ impl State {
             let written = known.written.max(record.written);
             let idle_deadline = known.idle_deadline.max(record.idle_deadline);
             let later = (written, idle_deadline) != (known.written, known.idle_deadline);
-            return later.then(|| (Record { written, idle_deadline, ..(**known).clone() }, Event::Touched));
+            return later.then(|| (Record { written, idle_deadline, ..(*known).clone() }, Event::Touched));
         }
-        let merged = merge_in(self.edition, known, record);
+        let merged = merge_in(self.edition, &known, record);
         // Watchers have heard of the end already.
         let is_moved_tombstone = known.life != Life::Live && known.life == merged.life && known.home != merged.home;
         let event = if is_moved_tombstone && known.incarnation == merged.incarnation {
@@ -145,7 +146,7 @@ impl State {
         } else {
             told_as(&merged)
         };
-        (merged != **known).then_some((merged, event))
+        (merged != *known).then_some((merged, event))
     }
 
     /// Whether a session may have been moved to the region that made a page, without that region knowing it when it
@@ -173,17 +174,17 @@ impl State {
                 break;
             }
             last = Some(key.clone());
-            if !self.tells(to, key, record) && !self.plants.has(Bug::CopiesGoAbroad) {
+            if !self.tells(to, &key, &record) && !self.plants.has(Bug::CopiesGoAbroad) {
                 continue;
             }
             // A session that has changed its home region may be unknown there, because the change may no longer be in
             // the feed. And a follower that has this page counts as having everything that this shard ever logged, so
             // the page also contains what the shard wrote while it acted for other home regions.
             let is_own =
-                self.is_primary_of(key, record) || record.version.home_epoch > 0 || self.may_have_written(record);
-            if is_own || self.is_relayed(to, key, record) {
+                self.is_primary_of(&key, &record) || record.version.home_epoch > 0 || self.may_have_written(&record);
+            if is_own || self.is_relayed(to, &key, &record) {
                 bytes += record.body_bytes();
-                page.records.push((self.residency.told_under(to, key, record), record.clone()));
+                page.records.push((self.residency.told_under(to, &key, &record), record.clone()));
             } else {
                 page.elsewhere.push(key.clone());
             }
@@ -199,7 +200,7 @@ impl State {
     }
 
     /// The records of a span; slots outside of it are skipped without being read.
-    fn in_span<'a>(&'a self, span: &'a Span) -> impl Iterator<Item = (&'a Key, &'a Arc<Record>)> {
+    fn in_span<'a>(&'a self, span: &'a Span) -> impl Iterator<Item = (Key, Arc<Record>)> {
         let Span { after, until, slots } = span;
         slots.iter().flat_map(move |(first, last)| {
             let lowest = Key::lowest(position(*first, NamespaceId(0), 0));
@@ -216,7 +217,7 @@ impl State {
     /// how far a page reaches, so that the entry which applies it does not take long.
     pub fn copy_reach(&self, span: &Span, count: usize) -> Option<Key> {
         let theirs = self.in_span(span).filter(|(key, record)| !self.is_primary_of(key, record));
-        theirs.map(|(key, _)| key).nth(count).cloned()
+        theirs.map(|(key, _)| key).nth(count)
     }
 }
 
@@ -313,7 +314,7 @@ impl ApplyContext<'_> {
     fn note_loser(&mut self, from: RegionId, key: &Key, record: &Record) {
         let Some(winner) = self.state.records.get(key) else { return };
         // There is no conflict if one region ordered both sessions, one after the other.
-        if record.home != winner.home && self.state.is_primary_of(key, winner) && self.state.takes(from, key, record) {
+        if record.home != winner.home && self.state.is_primary_of(key, &winner) && self.state.takes(from, key, record) {
             let winner = winner.clone();
             self.journal_race(winner.home, key, record, &winner);
         }
@@ -344,12 +345,12 @@ impl ApplyContext<'_> {
     ) -> i64 {
         let mut changed = 0;
         for (key, record) in records {
-            let gives_way = |known: &&Arc<Record>| {
+            let gives_way = |known: &Arc<Record>| {
                 let is_shared = || self.state.residency.is_shared((theirs.region, self.state.region), &key, known);
                 theirs.replaces && theirs.homes.contains(&known.home) && !theirs.is_older_than(known) && is_shared()
             };
             let is_changed = match self.state.records.get(&key).filter(gives_way) {
-                Some(known) if is_same(known, &record) => false,
+                Some(known) if is_same(&known, &record) => false,
                 Some(_) => {
                     let event = told_as(&record);
                     self.place(&key, record, event);

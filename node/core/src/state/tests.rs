@@ -82,8 +82,8 @@ fn ask(state: &State, now: u64, query: &Query) -> Answer {
 
 /// The state after a restart from a snapshot.
 fn restored(state: &State) -> State {
-    let all = state.records.iter().chain(&state.slots.aside);
-    State::restore(state.meta(), all.map(|(key, record)| (key.clone(), (**record).clone())))
+    let all = state.records.iter().chain(state.slots.aside.iter());
+    State::restore(state.meta(), all.map(|(key, record)| (key.clone(), (*record).clone())))
 }
 
 fn cursor(index: usize) -> FeedCursor {
@@ -138,7 +138,7 @@ fn patch(name: &str, value: &str) -> Op {
 }
 
 fn record(state: &State, id: &str) -> Option<Record> {
-    state.record(&key(id)).map(|record| (**record).clone())
+    state.record(&key(id)).map(|record| (*record).clone())
 }
 
 fn get(state: &State, now: u64, id: &str) -> Option<crate::View> {
@@ -534,7 +534,7 @@ proptest! {
             let second = state.apply(stamp, command, &mut effects);
             prop_assert_eq!(first, second);
             prop_assert!(effects.is_empty());
-            prop_assert!(state.records(None).eq(before.iter().map(|(key, record)| (key, record))));
+            prop_assert!(state.records(None).eq(before.iter().cloned()));
         }
     }
 }

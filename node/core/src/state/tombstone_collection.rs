@@ -58,7 +58,7 @@ impl State {
     }
 
     /// The first due tombstones of a list.
-    fn ended_until(&self, stamp: Stamp, list: List) -> impl Iterator<Item = (&Key, &Arc<Record>)> {
+    fn ended_until(&self, stamp: Stamp, list: List) -> impl Iterator<Item = (Key, Arc<Record>)> {
         let entries = self.index.dead(list).until(stamp, None);
         entries.flat_map(move |entry| self.at(entry, list)).take(COLLECTED_PER_APPLY_MAX)
     }
@@ -82,7 +82,7 @@ impl State {
         let due = dead.until(now, None).take(LOOKS_MAX);
         for (_, record) in due.flat_map(|entry| self.at(entry, List::Dead)) {
             match record.life.get() {
-                _ if self.may_go(record, now) => tombs.collectable += 1,
+                _ if self.may_go(&record, now) => tombs.collectable += 1,
                 Life::Dead { at, .. } => tombs.waiting = tombs.waiting.max(Some(at)),
                 Life::Live => {}
             }

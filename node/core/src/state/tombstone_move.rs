@@ -22,9 +22,9 @@ impl State {
     pub fn reused_ids<'a>(&self, command: &'a Command, now: Stamp) -> Vec<&'a Key> {
         let mut keys = Vec::new();
         command.push_keys(&mut keys);
-        let mut records = keys.iter().filter_map(|key| Some((*key, self.records.get(*key)?)));
+        let mut records = keys.iter().filter_map(|key| Some((*key, self.records.get(key)?)));
         if self.answers.knows(command.request)
-            || records.any(|(key, record)| record.is_live(now) || !self.orders(key, record))
+            || records.any(|(key, record)| record.is_live(now) || !self.orders(key, &record))
         {
             return Vec::new();
         }
@@ -33,7 +33,7 @@ impl State {
             let is_allowed = || !command.rules.of(key.id(), now).refuse_after_destroy;
             is_reused |= op.starts_session() && self.records.contains_key(key) && is_allowed();
         });
-        keys.retain(|key| is_reused && self.records.contains_key(*key));
+        keys.retain(|key| is_reused && self.records.contains_key(key));
         keys
     }
 
@@ -41,7 +41,7 @@ impl State {
     pub fn is_tombstone_reserved(&self, key: &Key, now: Stamp) -> bool {
         self.records
             .get(key)
-            .is_some_and(|record| has_moved_since_its_end(record) && now < record.written.saturating_add(RESERVED_MS))
+            .is_some_and(|record| has_moved_since_its_end(&record) && now < record.written.saturating_add(RESERVED_MS))
     }
 
     /// Whether the tombstone under `key` has moved, so that its new primary may not have it yet. That one may have collected it if
@@ -49,7 +49,7 @@ impl State {
     pub fn is_tombstone_in_transit(&self, key: &Key) -> bool {
         self.records
             .get(key)
-            .is_some_and(|record| has_moved_since_its_end(record) && !is_absent(Some(record), self.last_stamp))
+            .is_some_and(|record| has_moved_since_its_end(&record) && !is_absent(Some(&record), self.last_stamp))
     }
 }
 
@@ -62,16 +62,16 @@ impl ApplyContext<'_> {
     /// Tells followers that a tombstone has moved to `home`, if a successor is about to replace it with a session of its own. A region
     /// that is behind when the namespace is pinned never gets that session, and would take the old home's word for the id.
     pub(super) fn announce_new_home(&mut self, key: &Key, home: RegionId) {
-        let is_of_other_home = |ended: &&Arc<Record>| ended.home != home && ended.life != Life::Live;
+        let is_of_other_home = |ended: &Arc<Record>| ended.home != home && ended.life != Life::Live;
         let ended = self.state.records.get(key).filter(is_of_other_home);
         let Some(ended) = ended.filter(|_| self.state.edition >= Edition::Format12) else { return };
-        let record = Arc::new(Record { home, version: ended.version.moved(), ..(**ended).clone() });
+        let record = Arc::new(Record { home, version: ended.version.moved(), ..(*ended).clone() });
         let (key, event) = (key.clone(), Event::Touched);
         self.effects.push(Effect { key, event, record, told: true, created: false, edited: None });
     }
 
     pub(super) fn move_tombstone(&mut self, key: &Key, to: RegionId) -> Result<Outcome, Refusal> {
-        let ended = self.state.records.get(key).cloned().ok_or(Refusal::Missing)?;
+        let ended = self.state.records.get(key).ok_or(Refusal::Missing)?;
         let Life::Dead { at, .. } = ended.life.get() else { return Err(Refusal::Exists) };
         if ended.home == to {
             return Ok(Outcome::Nothing);

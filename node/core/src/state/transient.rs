@@ -21,6 +21,6 @@ impl State {
         let record = Arc::new(record);
         self.index.insert(&key, &record);
         self.warmth.enter(&record);
-        self.records.insert(key, record);
+        self.records.insert(&key, record);
     }
 }

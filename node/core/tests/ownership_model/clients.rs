@@ -10,6 +10,7 @@ use crate::{
     world::{PerRegion, START, World},
 };
 use sojourn_core::{Body, Condition, Expiry, Fields, Op, Outcome, Record, RegionId, Stamp, control::Acting};
+use std::sync::Arc;
 
 /// The idle timeout with which the session is created.
 const IDLE_MS: u64 = 30_000;
@@ -74,7 +75,7 @@ pub fn request(world: &mut World, at: RegionId, request: Request) -> Option<()> 
     let region = world.regions[at];
     world.now += if world.now < START + IDLE_MS { PAUSE_MS } else { 1 };
     let session = served_session(world, at).filter(|session| session.is_live(world.now))?;
-    let (value, is_appointed) = (value_of(session)?, is_appointed(world, at, session.home));
+    let (value, is_appointed) = (value_of(&session)?, is_appointed(world, at, session.home));
     // The API moves sessions only to regions that are their own primary.
     if matches!(request, Request::Move(to) if region.view.regions[&to].acting(KEY.slot()) != Some(to)) {
         return None;
@@ -105,7 +106,7 @@ pub fn pass_deadline(world: &mut World) {
 }
 
 pub fn expire(world: &mut World, at: RegionId) -> Option<()> {
-    let value = value_of(served_session(world, at).filter(|session| !session.is_live(world.now))?)?;
+    let value = value_of(&*served_session(world, at).filter(|session| !session.is_live(world.now))?)?;
     world.history.replaced.insert_if(true, value);
     world.regions[at].shard = cached((world.regions[at].shard, world.now), |(shard, now)| {
         let (_, due) = shard.state.due(now, 1).pop()?;
@@ -115,7 +116,7 @@ pub fn expire(world: &mut World, at: RegionId) -> Option<()> {
 }
 
 /// The region's record of the session, if the region answers for it as its primary.
-pub fn served_session(world: &World, at: RegionId) -> Option<&Record> {
+pub fn served_session(world: &World, at: RegionId) -> Option<Arc<Record>> {
     let region = &world.regions[at];
     region.shard.session().filter(|session| region.shard.state.orders(&KEY, session) && has_lease(region, session.home))
 }

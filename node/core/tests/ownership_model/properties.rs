@@ -16,6 +16,7 @@ use sojourn_core::{
     replica_reads::{ReplicaStatus, is_unfollowed, replica_status},
     state::{Conflict, JOURNAL},
 };
+use std::sync::Arc;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Property {
@@ -80,7 +81,7 @@ fn second_primary(world: &World) -> Option<String> {
 fn outdated_read(world: &World, at: RegionId) -> Option<String> {
     let region = &world.regions[at];
     let is_outdated = |value: &Value| world.history.binding.0.iter().any(|binding| binding.outdated.contains(*value));
-    let value = value_of(region.shard.session()?).filter(is_outdated)?;
+    let value = value_of(&*region.shard.session()?).filter(is_outdated)?;
     let is_current = |(home, epoch): (RegionId, u32)| world.control.regions[&home].epoch == epoch;
     let is_aware = region.view == world.control && region.shard.state.acts().into_iter().all(is_current);
     if !is_aware || is_unfollowed(&region.shard.state, &KEY) {
@@ -126,8 +127,8 @@ fn divergence(world: &World) -> Option<String> {
     let live = REGIONS.into_iter().find_map(|at| live_session(world, at))?;
     let identity = |record: &Record| (record.incarnation, record.version, record.home, value_of(record));
     let agrees = |at: RegionId| {
-        let expected = world.regions[at].shard.state.may_hold(&KEY, live).then(|| identity(live));
-        live_session(world, at).map(identity) == expected
+        let expected = world.regions[at].shard.state.may_hold(&KEY, &live).then(|| identity(&live));
+        live_session(world, at).as_deref().map(identity) == expected
     };
     let primaries = REGIONS.into_iter().filter(|at| live_session(world, *at).and(served_session(world, *at)).is_some());
     let primaries = primaries.count();
@@ -139,7 +140,7 @@ fn divergence(world: &World) -> Option<String> {
 
 fn lost_write(world: &World) -> Option<String> {
     let history = &world.history;
-    let current = REGIONS.into_iter().filter_map(|at| value_of(served_session(world, at)?));
+    let current = REGIONS.into_iter().filter_map(|at| value_of(&*served_session(world, at)?));
     let kept: Vec<Value> = current.chain(REGIONS.into_iter().flat_map(|at| conflict_log(world, at))).collect();
     let is_lost = |value: &Value| !history.is_destroyed && !history.replaced.contains(*value) && !kept.contains(value);
     let lost = (0..=history.last_value).find(is_lost)?;
@@ -153,7 +154,7 @@ fn early_expiry(world: &World) -> Option<String> {
 }
 
 /// The session as a region's readers could get it.
-fn live_session(world: &World, at: RegionId) -> Option<&Record> {
+fn live_session(world: &World, at: RegionId) -> Option<Arc<Record>> {
     let shard = &world.regions[at].shard;
     shard.session().filter(|session| session.life == Life::Live && shard.state.may_hold(&KEY, session))
 }

@@ -65,8 +65,8 @@ impl Shard {
         copy(&self.state, now)
     }
 
-    pub fn session(&self) -> Option<&Record> {
-        self.state.record(&KEY).map(|record| &**record)
+    pub fn session(&self) -> Option<std::sync::Arc<Record>> {
+        self.state.record(&KEY)
     }
 
     pub fn source(&self) -> Source {
@@ -112,7 +112,7 @@ fn cursor(index: u64) -> FeedCursor {
 /// Copies a state through a snapshot. No request has an id, so the deduplication table holds only its own clock.
 fn copy(state: &State, last_stamp: Stamp) -> State {
     let meta = Meta { last_stamp, answers: Answers::default(), ..state.meta() };
-    let mut copy = State::restore(meta, state.records(None).map(|(key, record)| (key.clone(), (**record).clone())));
+    let mut copy = State::restore(meta, state.records(None).map(|(key, record)| (key.clone(), (*record).clone())));
     (copy.edition, copy.plants) = (state.edition, state.plants);
     copy
 }

@@ -147,7 +147,7 @@ fn describe_copy(world: &World, at: RegionId) -> String {
 
 pub fn describe_session(shard: &Shard) -> String {
     let Some(record) = shard.session() else { return "no record".to_owned() };
-    let contents = match (record.life.get(), value_of(record)) {
+    let contents = match (record.life.get(), value_of(&record)) {
         (Life::Live, Some(value)) => format!("value {value}"),
         (Life::Live, None) => "a pointer".to_owned(),
         (Life::Dead { expired: true, .. }, _) => "an expiry".to_owned(),

@@ -4,7 +4,7 @@ use super::{command, holds, key};
 use crate::wire::{encode, encode_in};
 use sojourn_core::{
     Body, Fields, Incarnation, Kind, Life, Op, Outcome, Record, RecordLife, Refusal, RegionId, ShardId, SlotSet, State,
-    Used, Version,
+    Version,
     change_feed::{FeedCursor, FeedId},
     change_stream::{Absorbed, Copying, Piece, Progress, Source, Span},
     reconciliation::{Orphaned, Tally},
@@ -31,7 +31,6 @@ fn record() -> Record {
         absolute_deadline: u64::MAX,
         owner: None,
         body: Body::Hot(Fields::value(Box::from(*b"v"))),
-        used: Used::default(),
     }
 }
 

@@ -6,21 +6,22 @@
 use super::{Evidence, Findings, reference::Change};
 use crate::regions::settling::{alike_regions, is_abandoned, is_held};
 use sojourn_core::{Key, Life, Record, State};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 /// Compares what the logs of all regions make of every session; that replicas are as their logs say is for `replicas`.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     let count = evidence.regions.all.len();
-    let mut all: Vec<BTreeMap<&Key, &Record>> = vec![BTreeMap::new(); count];
+    let mut all: Vec<BTreeMap<Key, Arc<Record>>> = vec![BTreeMap::new(); count];
     for ((region, _), state) in &evidence.reference.shards {
-        all[*region].extend(state.records(None).map(|(key, record)| (key, &**record)));
+        all[*region].extend(state.records(None));
     }
     let now = evidence.reference.shards.values().map(State::last_stamp).max().unwrap_or(0);
     let groups = alike_regions(evidence.regions);
     for (same, session) in groups.iter().flat_map(|same| evidence.sessions.values().map(move |session| (same, session)))
     {
         let is_ours = |record: &Record| is_held(evidence.regions, same[0], record.home);
-        let of_region = |region: &usize| all[*region].get(&session.key).copied().filter(|record| is_ours(record));
+        let of_region =
+            |region: &usize| all[*region].get(&session.key).map(Arc::as_ref).filter(|record| is_ours(record));
         let records: Vec<Option<&Record>> = same.iter().map(of_region).collect();
         if records.iter().flatten().any(|record| is_abandoned(evidence.regions, record, now)) {
             findings.coverage.count("expired replicas of a forgotten region");

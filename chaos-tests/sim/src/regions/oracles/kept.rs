@@ -10,7 +10,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     let states = || evidence.reference.shards.values();
     let conflicts: Vec<Conflict> = evidence.reference.conflicts().collect();
     for (key, value) in &promises.values {
-        let is_current = states().any(|state| fields(state, key).is_some_and(|fields| has(fields, value)));
+        let is_current = states().any(|state| fields(state, key).is_some_and(|fields| has(&fields, value)));
         let mut entries = conflicts.iter().filter(|conflict| conflict.key == *key);
         let is_in = |fields: &Option<Fields>| fields.as_ref().is_some_and(|fields| has(fields, value));
         let is_journaled = entries.any(|conflict| {

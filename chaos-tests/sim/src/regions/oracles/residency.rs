@@ -134,6 +134,7 @@ fn journaled(evidence: &Evidence<'_>) -> BTreeSet<(u16, String)> {
     let written = histories.flat_map(|(key, history)| history.iter().map(move |change| (key, &change.record)));
     // An entry that a batch from another region caused, as when two regions create one id, is in no history.
     let held = evidence.reference.shards.values().flat_map(|state| state.records(None));
+    let written = written.map(|(key, record)| (key.clone(), record.clone()));
     for (_, record) in written.chain(held).filter(|(key, _)| key.namespace() == JOURNAL) {
         let Body::Hot(fields) = &record.body else { continue };
         journaled.extend(fields.iter().flat_map(|(_, value)| marks(value)).map(|mark| (area(record.home), mark)));

@@ -26,7 +26,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
 
 /// The users of all living sessions.
 pub fn users(state: &State) -> BTreeSet<User> {
-    state.records(None).filter_map(|(key, record)| Some((key.namespace(), owner(record)?.user.clone()))).collect()
+    state.records(None).filter_map(|(key, record)| Some((key.namespace(), owner(&record)?.user.clone()))).collect()
 }
 
 /// Adds the revocation epochs of which a shard knows.
@@ -40,7 +40,7 @@ pub fn learn(state: &State, users: &BTreeSet<User>, highest: &mut BTreeMap<User,
 /// A session that lives although its user was revoked since, of which its shard does not know.
 pub fn missed(state: &State, highest: &BTreeMap<User, u64>) -> Option<String> {
     state.records(None).find_map(|(key, record)| {
-        let owner = owner(record)?;
+        let owner = owner(&record)?;
         let user = (key.namespace(), owner.user.clone());
         let epoch = highest.get(&user).copied().unwrap_or(0);
         let is_missed =

@@ -111,7 +111,7 @@ impl Plan {
         key: Key,
         op: Op,
     ) -> Result<(), EnvelopeError> {
-        let before = draft.session(&key).cloned();
+        let before = draft.session(&key);
         let (drafted, has_changed) = draft.apply(Command::new(key.clone(), rules, op.clone()));
         // Whoever meets a session whose time is over ends it, though what was asked is refused. The region does that by itself,
         // and would carry out nothing after a refusal. Only a login is refused after its own changes, if they end the session.
@@ -155,7 +155,7 @@ impl Plan {
                 }
             }
             op if op.computes() => {
-                let op = edit(forms, &key, before.as_deref(), draft.session(&key).map(|after| &**after))?;
+                let op = edit(forms, &key, before.as_deref(), draft.session(&key).as_deref())?;
                 self.steps.push((key, op));
             }
             op => {
@@ -174,7 +174,7 @@ impl Plan {
     /// Adds the step that lets the values of a session open under the id that the step before has given it.
     fn recast(&mut self, forms: &Forms<'_>, draft: &Draft, to: Key, has_changed: bool) -> Result<(), EnvelopeError> {
         if let Some(record) = draft.session(&to).filter(|record| has_changed && has_contents(record.kind)) {
-            let fields = forms.stored(&to, record.kind, fields_of(record))?;
+            let fields = forms.stored(&to, record.kind, fields_of(&record))?;
             self.steps.push((to, Op::Recast { fields }));
         }
         Ok(())

@@ -216,7 +216,7 @@ fn next_sessions(state: &State, after: Option<&Key>) -> (Vec<(Key, Arc<Record>, 
     while next.len() < LOOKED_AT_ONCE && bytes < BYTES_AT_ONCE {
         let Some((key, record)) = records.next() else { return (next, true) };
         bytes += record.body_bytes();
-        next.push((key.clone(), record.clone(), state.orders(key, record)));
+        next.push((key.clone(), record.clone(), state.orders(&key, &record)));
     }
     (next, false)
 }

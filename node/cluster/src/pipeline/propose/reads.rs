@@ -172,7 +172,7 @@ fn has_changed(state: &State, now: Stamp, query: &Query, answer: &Answer) -> boo
     let (Query::Get { key, .. }, Answer::Record(shown)) = (query, answer) else { return false };
     state.record(key).filter(|record| state.orders(key, record)).is_some_and(|record| match shown {
         Some(shown) => (shown.incarnation, shown.version) != (record.incarnation, record.version),
-        None => state.is_alive(now, &|_, _| None, key, record),
+        None => state.is_alive(now, &|_, _| None, key, &record),
     })
 }
 

@@ -80,7 +80,8 @@ impl SessionRouter {
                 let has_ended = record.life != Life::Live || record.absolute_deadline <= now;
                 has_ended && !state.is_primary_of(key, record) && !state.is_tombstone_in_transit(key)
             };
-            let record = state.record(key).map(|record| &**record).filter(|record| !has_ended_elsewhere(record));
+            let record = state.record(key);
+            let record = record.as_deref().filter(|record| !has_ended_elsewhere(record));
             match record.filter(|record| !is_absent(Some(record), now)) {
                 Some(record) => {
                     let is_replicated = state.orders(key, record) && state.residency().may_hold(to, key, record);
@@ -130,7 +131,7 @@ impl SessionRouter {
             return Ok(BTreeSet::new());
         }
         self.with_leases(held, |table, state, now_ms| {
-            let current = |key: &Key| state.record(key).map(|record| (record.home, version_of(record)));
+            let current = |key: &Key| state.record(key).map(|record| (record.home, version_of(&record)));
             table.recalls_before_reply(&keys, current, caller, now_ms)
         })
     }

@@ -76,9 +76,13 @@ async fn who_assumes_a_home_region_ends_none_of_its_sessions_early() {
     write(1, T, set().op);
     let record = machine.record(&key()).expect("it lives");
     let due = T + 3_600_000;
-    assert_eq!(machine.touches.known().deadline(due, &key(), &record), None, "this leader has answered all touches");
+    assert_eq!(
+        machine.touches.known().deadline(due, &machine.state.read(), &key(), &record),
+        None,
+        "this leader has answered all touches"
+    );
     write(2, T + 60_000, Op::Assume { home: RegionId(0), epoch: 9 });
-    assert_eq!(machine.touches.known().deadline(due, &key(), &record), Some(due + 60_000));
+    assert_eq!(machine.touches.known().deadline(due, &machine.state.read(), &key(), &record), Some(due + 60_000));
 }
 
 #[tokio::test(start_paused = true)]
@@ -144,7 +148,23 @@ async fn sessions_that_are_not_needed_any_more_are_given_away() {
     let kept = Arc::new(Kept::default());
     let (_storage, machine) = shard(&kept);
     let write = |index| {
-        write(&machine, index, 1, [set().op]);
+        // Too large to be packed, even without its fields.
+        let owner = Some(Box::new(sojourn_core::Owner {
+            labels: [(b"l"[..].into(), [1; 800].into())].into(),
+            ..Default::default()
+        }));
+        write(
+            &machine,
+            index,
+            1,
+            [Op::Set {
+                value: b"v"[..].into(),
+                expiry: Expiry::Never,
+                condition: Condition::Always,
+                get: false,
+                owner,
+            }],
+        );
         machine.record(&key()).expect("it lives")
     };
     // A record that the engine has and that a later write has replaced.

@@ -47,7 +47,7 @@ impl Led {
     }
 
     fn touch(&self, now: Stamp) -> Option<Vec<Outcome>> {
-        self.touches.answer(now, &self.state, &[expire_in_an_hour()])
+        self.touches.answer(now, &self.state, &[expire_in_an_hour()]).into_iter().collect()
     }
 
     /// Proposes and applies a write like the proposer. Returns how many commands were logged before it, and its
@@ -56,17 +56,29 @@ impl Led {
         let (ahead, ticket) = self.touches.begin_write(stamp, &self.state, [command.key.clone()].into());
         ahead.iter().for_each(|command| drop(self.apply(stamp, command)));
         let outcome = self.apply(stamp, command);
-        self.touches.finish_write(ticket, true);
+        self.touches.finish_write(ticket);
         (ahead.len(), outcome)
     }
 
     fn deadline(&self, now: Stamp) -> Option<Stamp> {
         let known = self.touches.known();
         let query = Query::Get { key: key(), projection: Projection::Summary };
-        match self.state.read().query(now, &|key, record| known.deadline(now, key, record), &query).0 {
+        let state = self.state.read();
+        match state.query(now, &|key, record| known.deadline(now, &state, key, record), &query).0 {
             Answer::Record(view) => view.map(|view| view.idle_deadline),
             other => panic!("{other:?}"),
         }
+    }
+
+    /// The next leader has the same log but none of the touches.
+    fn change_leader(&self, term: u64, since: Stamp) {
+        self.touches.lead(term, since);
+        let mut state = self.state.write();
+        *state = State::restore(state.meta(), state.records(None).map(|(key, record)| (key, (*record).clone())));
+    }
+
+    fn unlogged(&self) -> Vec<Key> {
+        self.state.read().touched_page(0, |_, _| 0).0
     }
 
     fn version(&self) -> Version {
@@ -94,7 +106,7 @@ fn writes_begin_with_what_was_touched() {
     assert_eq!(led.write(T + HOUR_MS + 10_000, &append), (1, Outcome::Count(2)));
     assert_eq!(led.deadline(T + HOUR_MS + 10_000), Some(T + HOUR_MS + 30_000), "an append keeps the deadline");
     assert_eq!(led.write(T + HOUR_MS + 10_001, &append), (0, Outcome::Count(3)), "it is logged by now");
-    assert!(led.touches.first().is_empty());
+    assert!(led.unlogged().is_empty());
 }
 
 #[test]
@@ -102,7 +114,7 @@ fn a_session_that_a_write_is_on_its_way_to_is_touched_behind_it() {
     let led = Led::new();
     let (_, ticket) = led.touches.begin_write(T + 1, &led.state, [key()].into());
     assert_eq!(led.touch(T + 2), None);
-    led.touches.finish_write(ticket, true);
+    led.touches.finish_write(ticket);
     assert!(led.touch(T + 3).is_some());
 }
 
@@ -112,8 +124,8 @@ fn a_destroyed_session_is_not_touched_and_a_newer_body_forgets_the_touch() {
     led.touch(T + 30_000).expect("answered");
     led.apply(T + 40_000, &command(set()));
     assert_eq!(led.deadline(T + 40_000), Some(T + 40_000 + HOUR_MS), "what the write says");
-    assert_eq!(led.touches.tend(&led.state), [], "and the touch is forgotten");
-    assert!(led.touches.first().is_empty());
+
+    assert!(led.unlogged().is_empty());
     led.apply(T + 40_001, &command(Op::Destroy));
     assert_eq!(led.touch(T + 40_002), None, "left to the log, which says that it is gone");
 }
@@ -122,9 +134,8 @@ fn a_destroyed_session_is_not_touched_and_a_newer_body_forgets_the_touch() {
 fn the_next_leader_ends_nobody_early() {
     let led = Led::new();
     led.touch(T + 30_000).expect("answered");
-    // The next leader has the same log but none of the touches.
-    led.touches.lead(2, T + HOUR_MS / 2);
-    assert!(led.touches.first().is_empty());
+    led.change_leader(2, T + HOUR_MS / 2);
+    assert!(led.unlogged().is_empty());
     let due = T + HOUR_MS;
     assert_eq!(led.deadline(due - 1), Some(due), "what is logged, while it has not passed");
     assert_eq!(led.deadline(due), Some(due + MINUTE_MS));
@@ -140,7 +151,7 @@ fn a_write_that_keeps_the_lifetime_starts_from_what_an_earlier_leader_may_have_c
     let led = Led::new();
     assert!(led.touch(T + 30_000).is_some(), "the user is told T + 1 h 30 s");
     let since = T + HOUR_MS / 2;
-    led.touches.lead(2, since);
+    led.change_leader(2, since);
     let append = command(Op::Append { value: b"!"[..].into() });
     assert_eq!(led.write(since + 2_000, &append), (1, Outcome::Count(2)));
     assert_eq!(led.write(since + 2_001, &append), (0, Outcome::Count(3)), "it is logged by now");
@@ -179,8 +190,49 @@ fn a_policy_that_logs_more_often_than_before_is_caught_up_with() {
     let led = Led { touches, ..Led::new() };
     led.touches.lead(1, T - MINUTE_MS);
     assert!(led.touch(T + HOUR_MS - 1).is_some(), "never logged");
-    assert_eq!(led.touches.tend(&led.state), []);
+    assert_eq!(led.touches.tend(&led.state).0, []);
     interval_ms.store(MINUTE_MS, std::sync::atomic::Ordering::Relaxed);
     led.touches.tend(&led.state);
-    assert_eq!(led.touches.tend(&led.state), [key()]);
+    assert_eq!(led.touches.tend(&led.state).0, [key()], "until it is logged");
+}
+
+#[test]
+fn a_touch_of_an_earlier_term_does_not_hide_those_of_the_leaders_since() {
+    let led = Led::new();
+    led.touch(T + 10_000).expect("answered");
+    led.touches.lead(3, T + HOUR_MS / 2);
+    led.write(T + HOUR_MS / 2 + 1, &command(Op::Append { value: b"!"[..].into() }));
+    assert_eq!(led.deadline(T + HOUR_MS), Some(T + HOUR_MS + MINUTE_MS));
+}
+
+#[test]
+fn a_touch_outlasts_eviction_and_an_earlier_logged_deadline() {
+    let led = Led::new();
+    led.touch(T + 30_000).expect("answered");
+    led.apply(T + 30_001, &command(Op::Extend { version: led.version(), deadline: T + HOUR_MS + 5_000 }));
+    {
+        let mut state = led.state.write();
+        state.take_unsaved();
+        state.saved();
+        assert!(state.evict_fields(1, 10) > 0);
+    }
+    assert_eq!(led.deadline(T + HOUR_MS), Some(T + HOUR_MS + 30_000));
+}
+
+#[test]
+fn any_number_of_touches_stays_out_of_the_log_beside_one_that_cannot() {
+    let led = Led::new();
+    let keys = (0..70_000_u32).map(|number| Key::new(NamespaceId(0), &number.to_be_bytes()).expect("an id"));
+    keys.clone().skip(1).for_each(|key| drop(led.apply(T, &Command::internal(key, set()))));
+    let touches = Vec::from_iter(keys.map(|key| Command { key, ..expire_in_an_hour() }));
+    let answers = led.touches.answer(T + 1_000, &led.state, &touches);
+    assert_eq!((&answers[0], answers.iter().flatten().count()), (&None, 69_999));
+    assert_eq!(led.touches.tend(&led.state).0, []);
+}
+
+#[test]
+fn a_touch_does_not_overtake_a_logged_command_of_its_batch() {
+    let led = Led::new();
+    let shorten = command(Op::SetExpiry { expiry: Expiry::After { ms: 5 }, condition: ExpireCondition::Always });
+    assert_eq!(led.touches.answer(T + 1, &led.state, &[shorten, expire_in_an_hour()]), [None, None]);
 }

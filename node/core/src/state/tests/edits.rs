@@ -75,10 +75,10 @@ fn an_edit_without_its_base_leaves_replica_and_cursor_alone() {
     write(&mut source, add(1..2, 2.0));
     let second = write(&mut source, remove(2));
     for mut follower in [behind, without] {
-        let before = (follower.record(&key("index")).cloned(), follower.progress(SOURCE));
+        let before = (follower.record(&key("index")), follower.progress(SOURCE));
         let outcome = absorb(&mut follower, T, edit(std::slice::from_ref(&second)));
         assert_eq!(outcome, Outcome::Refused(Refusal::MissingBase { keys: vec![key("index")] }));
-        assert!((follower.record(&key("index")).cloned(), follower.progress(SOURCE)) == before);
+        assert!((follower.record(&key("index")), follower.progress(SOURCE)) == before);
     }
 }
 

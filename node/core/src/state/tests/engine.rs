@@ -69,7 +69,7 @@ proptest! {
         prop_assert_eq!(state.meta(), kept.meta());
         prop_assert_eq!(state.record_count(), shelf.heads.len());
         for (key, record) in kept.records(None) {
-            prop_assert_eq!(&**record, &shelf.record(key));
+            prop_assert_eq!(&*record, &shelf.record(&key));
         }
         let again = State::restore(state.meta(), shelf.heads.clone());
         prop_assert_eq!(&again.index, &kept.index);
@@ -126,7 +126,7 @@ fn fields_that_were_fetched_for_an_earlier_body_are_not_believed() {
     chill(&mut state);
     state.restore_fields(&needs[0], Fields::value(bytes("old")));
     assert!(state.record(&key("s")).expect("a record").is_cold());
-    let record: &Arc<Record> = state.record(&key("s")).expect("a record");
+    let record: &Arc<Record> = &state.record(&key("s")).expect("a record");
     assert_eq!(record.body_bytes(), 5);
 }
 
@@ -153,7 +153,7 @@ fn fields_are_loaded_for_a_slot_that_the_same_entry_begins_to_serve() {
     shelf.save(&mut state);
     chill(&mut state);
     let record = state.records.remove(&key).filter(|record| record.is_cold()).expect("it is on disk only");
-    state.slots.aside.insert(key.clone(), record);
+    state.slots.aside.insert(&key.clone(), record);
     shelf.warm(&mut state, &count);
-    assert!(!state.slots.aside[&key].is_cold());
+    assert!(!state.slots.aside.get(&key).expect("a record").is_cold());
 }

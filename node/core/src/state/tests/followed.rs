@@ -142,7 +142,12 @@ fn a_slot_moves_only_under_the_same_promises_and_while_nothing_is_missing() {
         let (_, mut to, _) = followed();
         // This shard serves other slots.
         to.slots.holds.insert(slot, SlotState::Away { settled: 0 });
-        to.records.retain(|key, _| key.slot() != slot);
+        to.records = to
+            .records
+            .iter()
+            .filter(|(key, _)| key.slot() != slot)
+            .map(|(key, record)| (key, (*record).clone()))
+            .collect();
         (from, to)
     };
     let promise = |state: &mut State, home: RegionId, epoch: u32| {

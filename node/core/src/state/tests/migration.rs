@@ -9,7 +9,7 @@ fn copy_in(state: &mut State, stamp: u64, incarnation: Incarnation, migration_ho
     let mut command = command("s", Op::CopyIn { view, replace: true });
     command.rules.migration_home = migration_home;
     assert_eq!(apply(state, stamp, command), Outcome::Count(1));
-    (**state.record(&key("s")).expect("written")).clone()
+    (*state.record(&key("s")).expect("written")).clone()
 }
 
 #[test]

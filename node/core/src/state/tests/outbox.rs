@@ -207,8 +207,9 @@ fn writes_of_an_erased_user_stay_out_of_the_outbox_and_the_conflict_log() {
         let (na, mut eu, effects) = moved_on(&["a", "b"]);
         let owner =
             |of: &Key| (*of == key("a")).then(|| Box::new(Owner { user: (*b"ann").into(), ..Owner::default() }));
-        let records =
-            na.records(None).map(|(key, record)| (key.clone(), Record { owner: owner(key), ..Record::clone(record) }));
+        let records = na
+            .records(None)
+            .map(|(key, record)| (key.clone(), Record { owner: owner(&key), ..Record::clone(&record) }));
         let mut na = State::restore(na.meta(), records);
         let late_writes = unreconciled(&na, ALL);
         if is_erased_first {

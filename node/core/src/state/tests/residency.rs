@@ -85,7 +85,7 @@ fn another_area_is_told_only_of_the_end_and_keeps_that_only_if_it_has_the_id() {
 fn a_delete_in_another_area_ends_a_session_that_reaches_a_region_only_afterwards() {
     let [mut west, mut north, mut na] = confined();
     run(&mut west, T + 1, "s", set("west", Expiry::Default));
-    let late = west.record(&key("s")).map(|record| (key("s"), Record::clone(record)));
+    let late = west.record(&key("s")).map(|record| (key("s"), Record::clone(&record)));
     // West is failed over before north has the session, and na ends a session under the same id.
     for state in [&mut west, &mut north] {
         run(state, T + 2, "any", Op::Promise { home: WEST, epoch: 5, holders: [WEST].into() });
@@ -96,7 +96,7 @@ fn a_delete_in_another_area_ends_a_session_that_reaches_a_region_only_afterwards
     copy(&na, &mut north);
     assert!(north.record(&key("s")).is_none());
 
-    let tombstone = na.record(&key("s")).map(|record| (key("s"), Record::clone(record)));
+    let tombstone = na.record(&key("s")).map(|record| (key("s"), Record::clone(&record)));
     let piece = Piece::Held {
         asked: T + 5,
         home: WEST,
@@ -262,7 +262,7 @@ fn a_conflict_with_a_region_of_another_area_is_kept_where_it_is_settled() {
     // Na is lost before west has heard of that.
     run(&mut west, T + 3, "any", Op::Assume { home: NA, epoch: 5 });
     run(&mut west, T + 4, "s", set("west", Expiry::Default));
-    let mine = (**na.record(&key("s")).expect("it points to west")).clone();
+    let mine = (*na.record(&key("s")).expect("it points to west")).clone();
     let orphans = vec![Orphaned { key: key("s"), mine, base: None }];
     run(
         &mut west,

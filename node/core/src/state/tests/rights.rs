@@ -310,7 +310,7 @@ fn a_home_that_takes_over_again_hears_of_an_id_that_others_have_given_to_another
     run(&mut na, T + 8, "any", promise(NA, 5));
     assert_eq!(tell(&mut na, EU, HomeEpochs::new(), held(&eu, NA, 5, T + 6)), Outcome::Count(1));
     assert_eq!(value(&na, T + 9, "s"), Some("another".to_owned()));
-    assert!(!na.orders(&key("s"), na.record(&key("s")).expect("it lives")));
+    assert!(!na.orders(&key("s"), &na.record(&key("s")).expect("it lives")));
 }
 
 #[test]

@@ -133,7 +133,7 @@ impl Shards {
         }
         for state in &self.both {
             assert_eq!(state.index, Index::of(&state.records));
-            assert!(state.records.keys().all(|key| state.serves(key.slot())));
+            assert!(state.records.iter().all(|(key, _)| state.serves(key.slot())));
         }
     }
 }
@@ -227,7 +227,7 @@ fn a_slot_takes_along_all_that_belongs_to_it() {
     assert_eq!(target.meta().sequences.get(&slot()), shards.alone.meta().sequences.get(&slot()));
     assert_eq!(target.askers(slot()).len(), 1, "what may be asked again");
     assert!(source.askers(slot()).is_empty());
-    assert!(source.slots.aside.is_empty() && target.slots.aside.is_empty());
+    assert_eq!((source.slots.aside.len(), target.slots.aside.len()), (0, 0));
     shards.check();
 }
 

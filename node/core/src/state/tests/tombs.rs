@@ -174,7 +174,7 @@ fn what_a_region_ended_alone_was_swept_by_nobody() {
     let mut theirs = State::new(THERE, 3);
     run(&mut theirs, T, "alone", set("v", Expiry::Default));
     run(&mut theirs, T + 20, "alone", Op::Destroy);
-    let mine = (**theirs.record(&key("alone")).expect("a tombstone")).clone();
+    let mine = (*theirs.record(&key("alone")).expect("a tombstone")).clone();
     for (how, is_covered) in [(Return::Merge, true), (Return::Copy, false)] {
         let mut state = ended();
         run(&mut state, T + 30, "any", Op::Assume { home: THERE, epoch: 6 });
@@ -188,6 +188,6 @@ fn what_a_region_ended_alone_was_swept_by_nobody() {
         );
         assert!(matches!(settled, Outcome::Settled(tally) if tally.merged == 1), "{settled:?}");
         let record = state.record(&key("alone")).expect("a tombstone");
-        assert_eq!(Collectable { epoch: 9, through: T + 50 }.covers(record), is_covered);
+        assert_eq!(Collectable { epoch: 9, through: T + 50 }.covers(&record), is_covered);
     }
 }

@@ -75,7 +75,7 @@ impl World {
     }
 
     fn orderers(&self) -> Vec<usize> {
-        let orders = |state: &State| state.record(&key("s")).is_some_and(|record| state.orders(&key("s"), record));
+        let orders = |state: &State| state.record(&key("s")).is_some_and(|record| state.orders(&key("s"), &record));
         (0..3).filter(|region| orders(&self.states[*region])).collect()
     }
 }

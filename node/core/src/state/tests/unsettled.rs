@@ -138,7 +138,7 @@ fn who_has_not_heard_that_others_act_is_not_told_by_a_third_one_what_they_wrote(
 fn what_a_region_wrote_is_settled_once_somebody_acts_however_often_it_asked_before() {
     let (mut na, mut eu, ..) = parted();
     does(&mut na, T + 6, "s", set("alone", Expiry::Default));
-    let orphan = Orphaned { key: key("s"), mine: (**na.record(&key("s")).expect("it lives")).clone(), base: None };
+    let orphan = Orphaned { key: key("s"), mine: (*na.record(&key("s")).expect("it lives")).clone(), base: None };
     let mut settle = |stamp| {
         let request = Request { origin: 9, sequence: 1, settled: 0 };
         let op = Op::Settle {
@@ -192,7 +192,7 @@ fn a_session_that_was_taken_in_beyond_the_cut_is_settled_by_the_heir() {
             assert!(effects.iter().all(|effect| effect.told));
             assert_eq!(tell(&mut ap, EU, eu.acts(), changes(0, &effects)), Outcome::Count(0), "it has it");
         }
-        let orders = |state: &State| state.orders(&key("s"), state.record(&key("s")).expect("it lives"));
+        let orders = |state: &State| state.orders(&key("s"), &state.record(&key("s")).expect("it lives"));
         assert_eq!((orders(&eu), orders(&ap)), (heir_writes, !heir_writes));
         let last = if heir_writes { "eu" } else { "ap" };
         assert_eq!([&eu, &ap].map(|state| value(state, T + 12, "s")), [Some(last.to_owned()), Some(last.to_owned())]);
@@ -247,7 +247,8 @@ fn what_was_written_before_a_session_was_given_away_beyond_the_cut_is_settled_to
         run(&mut na, T + 11, "any", Op::CaughtUp { home: NA, epoch: 5 });
         let last = Some(if heir_writes { "since" } else { "alone" }.to_owned());
         assert_eq!([&na, &eu, &ap].map(|state| value(state, T + 12, "s")), [last.clone(), last.clone(), last]);
-        let orderers = [&na, &eu, &ap].map(|state| state.orders(&key("s"), state.record(&key("s")).expect("it lives")));
+        let orderers =
+            [&na, &eu, &ap].map(|state| state.orders(&key("s"), &state.record(&key("s")).expect("it lives")));
         assert_eq!(orderers, [false, heir_writes || to == EU, !heir_writes && to == AP]);
         assert!(na.meta().given.is_empty(), "everything is known");
         assert!(orphans(&na, NA, 5, T + 5).is_empty(), "what others wrote is not settled once more");
@@ -324,7 +325,7 @@ fn two_regions_that_both_order_a_session_agree_when_they_hear_of_each_other() {
         let last = if heir_writes { "eu" } else { "ap" };
         assert_eq!([&eu, &ap].map(|state| value(state, T + 12, "s")), [Some(last.to_owned()), Some(last.to_owned())]);
         assert_eq!(lost(&ap), if heir_writes { vec!["ap"] } else { Vec::new() });
-        let orders = |state: &State| state.orders(&key("s"), state.record(&key("s")).expect("it lives"));
+        let orders = |state: &State| state.orders(&key("s"), &state.record(&key("s")).expect("it lives"));
         assert_eq!((orders(&eu), orders(&ap)), (heir_writes, !heir_writes));
     }
 }

@@ -1,0 +1,168 @@
+//! The records of a shard in key order.
+//!
+//! Most records are small, and then the structures around them would take more memory than their contents. So those are
+//! [packed](packing) with their keys, and each look at one makes a copy. The others are shared with their readers.
+
+mod packing;
+#[cfg(test)]
+mod tests;
+
+use super::last_use::LastUse;
+use crate::{
+    ids::Key,
+    session::{Life, Record},
+};
+use packing::PackedRecord;
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    ops::{Bound, RangeBounds},
+    sync::Arc,
+};
+
+/// Each key is in one of the two maps.
+#[derive(Debug, Default)]
+pub(super) struct Records {
+    /// By [`Key::position`].
+    packed: BTreeMap<u64, (PackedRecord, LastUse)>,
+    /// Those that are too large, or whose position was taken.
+    shared: BTreeMap<Key, (Arc<Record>, LastUse)>,
+}
+
+impl Records {
+    pub fn len(&self) -> usize {
+        self.packed.len() + self.shared.len()
+    }
+
+    pub fn contains_key(&self, key: &Key) -> bool {
+        self.find_packed(key).is_some() || self.shared.contains_key(key)
+    }
+
+    pub fn get(&self, key: &Key) -> Option<Arc<Record>> {
+        self.get_with_use(key).map(|(record, _)| record)
+    }
+
+    pub fn get_with_use(&self, key: &Key) -> Option<(Arc<Record>, &LastUse)> {
+        match self.find_packed(key) {
+            Some((packed, last_use)) => Some((packed.unpack(), last_use)),
+            None => self.shared.get(key).map(|(record, last_use)| (record.clone(), last_use)),
+        }
+    }
+
+    /// Whether somebody else holds the memory of this record, so that replacing it would free nothing.
+    pub fn is_borrowed(&self, key: &Key) -> bool {
+        self.shared.get(key).is_some_and(|(record, _)| Arc::strong_count(record) > 1)
+    }
+
+    fn find_packed(&self, key: &Key) -> Option<&(PackedRecord, LastUse)> {
+        self.packed.get(&key.position()).filter(|(packed, _)| packed.name() == key.name())
+    }
+
+    pub fn last_use(&self, key: &Key) -> Option<&LastUse> {
+        self.find_packed(key).map(|(_, last_use)| last_use).or_else(|| Some(&self.shared.get(key)?.1))
+    }
+
+    /// Those of all records from a position on, with their positions. This copies nothing.
+    pub fn last_uses(&self, from: u64) -> impl Iterator<Item = (u64, &LastUse)> {
+        let packed = self.packed.range(from..).map(|(position, (_, last_use))| (*position, last_use));
+        merge(packed, self.shared.range(Key::lowest(from)..).map(|(key, (_, last_use))| (key.position(), last_use)))
+    }
+
+    /// Stores a record that has just been used, and returns the one before it. A touch stays as long as the version does.
+    pub fn insert(&mut self, key: &Key, record: Arc<Record>) -> Option<Arc<Record>> {
+        let last_use = LastUse::default();
+        last_use.set();
+        let (before, earlier_use) = self.insert_with_use(key, &record, last_use)?;
+        if let Some(deadline) = earlier_use.touched(&before)
+            && (before.incarnation, before.version, Life::Live)
+                == (record.incarnation, record.version, record.life.get())
+        {
+            self.last_use(key)?.touch(&record, deadline);
+        }
+        Some(before)
+    }
+
+    pub fn insert_with_use(
+        &mut self,
+        key: &Key,
+        record: &Arc<Record>,
+        last_use: LastUse,
+    ) -> Option<(Arc<Record>, LastUse)> {
+        let unpack = |(packed, last_use): (PackedRecord, LastUse)| Some((packed.unpack(), last_use));
+        let before = match (self.packed.entry(key.position()), PackedRecord::new(key, record)) {
+            (Entry::Vacant(place), Some(packed)) => {
+                place.insert((packed, last_use));
+                return self.shared.remove(key);
+            }
+            (Entry::Occupied(mut place), packed) if place.get().0.name() == key.name() => match packed {
+                Some(packed) => return unpack(place.insert((packed, last_use))),
+                None => unpack(place.remove()),
+            },
+            _ => None,
+        };
+        self.shared.insert(key.clone(), (record.clone(), last_use)).or(before)
+    }
+
+    pub fn remove(&mut self, key: &Key) -> Option<Arc<Record>> {
+        match self.packed.entry(key.position()) {
+            Entry::Occupied(place) if place.get().0.name() == key.name() => Some(place.remove().0.unpack()),
+            _ => self.shared.remove(key).map(|(record, _)| record),
+        }
+    }
+
+    /// Removes and returns the records of a range.
+    pub fn take_out(&mut self, range: impl RangeBounds<Key>) -> Vec<(Key, Arc<Record>)> {
+        let taken = Vec::from_iter(self.range(range));
+        taken.iter().for_each(|(key, _)| drop(self.remove(key)));
+        taken
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (Key, Arc<Record>)> {
+        self.range(..)
+    }
+
+    /// The records at a position: one at most, unless the hashes of ids collide.
+    pub fn at(&self, position: u64) -> impl Iterator<Item = (Key, Arc<Record>)> {
+        let end = position.checked_add(1).map_or(Bound::Unbounded, |next| Bound::Excluded(Key::lowest(next)));
+        self.range((Bound::Included(Key::lowest(position)), end))
+    }
+
+    pub fn range<R: RangeBounds<Key>>(&self, range: R) -> impl Iterator<Item = (Key, Arc<Record>)> + use<'_, R> {
+        let inclusive = |bound: Bound<&Key>| match bound {
+            Bound::Included(key) | Bound::Excluded(key) => Bound::Included(key.position()),
+            Bound::Unbounded => Bound::Unbounded,
+        };
+        let shared = self.shared.range((range.start_bound(), range.end_bound()));
+        let packed = self.packed.range((inclusive(range.start_bound()), inclusive(range.end_bound())));
+        let packed = packed.map(|(position, (packed, _))| (Key::from_parts(*position, packed.name()), packed.unpack()));
+        merge(
+            packed.filter(move |(key, _)| range.contains(key)),
+            shared.map(|(key, (record, _))| (key.clone(), record.clone())),
+        )
+    }
+}
+
+/// Merges two sequences with ascending keys.
+fn merge<K: Ord, V>(
+    left: impl Iterator<Item = (K, V)>,
+    right: impl Iterator<Item = (K, V)>,
+) -> impl Iterator<Item = (K, V)> {
+    let (mut left, mut right) = (left.peekable(), right.peekable());
+    std::iter::from_fn(move || {
+        left.next_if(|(key, _)| right.peek().is_none_or(|(other, _)| key < other)).or_else(|| right.next())
+    })
+}
+
+impl FromIterator<(Key, Record)> for Records {
+    /// The keys must differ. If they come in order, the nodes of the maps are filled completely.
+    fn from_iter<T: IntoIterator<Item = (Key, Record)>>(records: T) -> Self {
+        let (mut packed, mut shared) = (Vec::new(), Vec::new());
+        for (key, record) in records {
+            let is_free = packed.last().is_none_or(|(last, _)| *last < key.position());
+            match PackedRecord::new(&key, &record).filter(|_| is_free) {
+                Some(record) => packed.push((key.position(), (record, LastUse::default()))),
+                None => shared.push((key, (Arc::new(record), LastUse::default()))),
+            }
+        }
+        Self { packed: packed.into_iter().collect(), shared: shared.into_iter().collect() }
+    }
+}

@@ -1,0 +1,181 @@
+//! A small record and its key in one allocation. This form never leaves memory, so it may change with any release.
+//!
+//! Numbers take as many bytes as they need, and times count from the last write. That leaves about 30 bytes beside id and value.
+
+use crate::{
+    fields::FlatFields,
+    ids::{Key, RegionId},
+    session::{Body, Fields, Incarnation, Kind, Life, Owner, Record, Version},
+};
+use std::{fmt, sync::Arc};
+
+/// Above this size the saving is small, and the copy for each look is not.
+const PACKED_BYTES_MAX: usize = 768;
+
+/// The low bits of the flags are a position in this list.
+const KINDS: [Kind; 5] = [Kind::String, Kind::Hash, Kind::Set, Kind::SortedSet, Kind::List];
+const KIND_MASK: u8 = 0b111;
+const DEAD: u8 = 1 << 3;
+const OWNED: u8 = 1 << 4;
+const COLD: u8 = 1 << 5;
+const PAIRS: u8 = 1 << 6;
+
+pub(super) struct PackedRecord(Box<[u8]>);
+
+impl PackedRecord {
+    /// `None` if the record is too large, or frozen for a move.
+    pub fn new(key: &Key, record: &Record) -> Option<Self> {
+        let Record {
+            incarnation,
+            version,
+            home,
+            kind,
+            ref life,
+            written,
+            idle_timeout_ms,
+            idle_deadline,
+            absolute_deadline,
+            ref owner,
+            ref body,
+        } = *record;
+        let (mut flags, contents) = match record.fields().map(Fields::flat) {
+            None => (COLD, &[][..]),
+            Some(flat) => match flat? {
+                FlatFields::Value(bytes) => (0, bytes),
+                FlatFields::Pairs(bytes) => (PAIRS, bytes),
+            },
+        };
+        if contents.len() > PACKED_BYTES_MAX || record.is_frozen() {
+            return None;
+        }
+        flags |= KINDS.iter().position(|known| *known == kind)? as u8;
+        flags |= if *life == Life::Live { 0 } else { DEAD } | if owner.is_some() { OWNED } else { 0 };
+        let mut out = Packer { buffer: [0; PACKED_BYTES_MAX], length: 0 };
+        out.sized(key.name())?;
+        out.numbers([flags.into(), written, written.wrapping_sub(incarnation.stamp), incarnation.region.0.into()])?;
+        out.numbers([version.epoch.into(), version.home_epoch.into(), version.sequence, home.0.into()])?;
+        out.numbers([idle_timeout_ms, idle_deadline.wrapping_sub(written), absolute_deadline.wrapping_sub(written)])?;
+        if let Life::Dead { at, collect_at, expired } = life.get() {
+            out.numbers([written.wrapping_sub(at), collect_at.wrapping_sub(written), expired.into()])?;
+        }
+        if let Some(Owner { user, revocation_epoch, labels }) = owner.as_deref() {
+            out.sized(user)?;
+            out.numbers([*revocation_epoch, labels.len() as u64])?;
+            labels.iter().flat_map(|(name, value)| [name, value]).try_for_each(|text| out.sized(text))?;
+        }
+        if let Body::Cold { bytes, field_count } = *body {
+            out.numbers([bytes, field_count])?;
+        }
+        out.bytes(contents)?;
+        Some(Self(out.buffer[..out.length].into()))
+    }
+
+    /// See [`Key::name`].
+    pub fn name(&self) -> &[u8] {
+        Unpacker(&self.0).sized()
+    }
+
+    pub fn unpack(&self) -> Arc<Record> {
+        let mut rest = Unpacker(&self.0);
+        let (_name, flags, written) = (rest.sized(), rest.number() as u8, rest.number());
+        let has = |flag: u8| flags & flag != 0;
+        // In the order in which they were packed.
+        Arc::new(Record {
+            kind: KINDS[usize::from(flags & KIND_MASK)],
+            written,
+            incarnation: Incarnation {
+                stamp: written.wrapping_sub(rest.number()),
+                region: RegionId(rest.number() as u16),
+            },
+            version: Version { epoch: rest.number() as u32, home_epoch: rest.number() as u32, sequence: rest.number() },
+            home: RegionId(rest.number() as u16),
+            idle_timeout_ms: rest.number(),
+            idle_deadline: written.wrapping_add(rest.number()),
+            absolute_deadline: written.wrapping_add(rest.number()),
+            life: if has(DEAD) { rest.end(written) } else { Life::Live }.into(),
+            owner: has(OWNED).then(|| rest.owner()),
+            body: match (has(COLD), has(PAIRS)) {
+                (true, _) => Body::Cold { bytes: rest.number(), field_count: rest.number() },
+                (false, true) => Body::Hot(FlatFields::Pairs(rest.0).to_fields()),
+                (false, false) => Body::Hot(FlatFields::Value(rest.0).to_fields()),
+            },
+        })
+    }
+}
+
+impl fmt::Debug for PackedRecord {
+    /// Without the id, which is a credential.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.unpack().fmt(f)
+    }
+}
+
+/// Its methods return `None` when the buffer is full.
+struct Packer {
+    buffer: [u8; PACKED_BYTES_MAX],
+    length: usize,
+}
+
+impl Packer {
+    fn bytes(&mut self, bytes: &[u8]) -> Option<()> {
+        self.buffer.get_mut(self.length..self.length + bytes.len())?.copy_from_slice(bytes);
+        self.length += bytes.len();
+        Some(())
+    }
+
+    fn numbers<const N: usize>(&mut self, numbers: [u64; N]) -> Option<()> {
+        for mut number in numbers {
+            while number >= 0x80 {
+                self.bytes(&[number as u8 | 0x80])?;
+                number >>= 7;
+            }
+            self.bytes(&[number as u8])?;
+        }
+        Some(())
+    }
+
+    fn sized(&mut self, bytes: &[u8]) -> Option<()> {
+        self.numbers([bytes.len() as u64])?;
+        self.bytes(bytes)
+    }
+}
+
+/// Reads only what a [`Packer`] has written, so it cannot fail.
+struct Unpacker<'a>(&'a [u8]);
+
+impl<'a> Unpacker<'a> {
+    fn number(&mut self) -> u64 {
+        let (mut number, mut shift) = (0, 0);
+        while let Some(byte) = self.0.split_off_first() {
+            number |= u64::from(byte & 0x7f) << shift;
+            shift += 7;
+            if *byte < 0x80 {
+                break;
+            }
+        }
+        number
+    }
+
+    fn sized(&mut self) -> &'a [u8] {
+        let length = self.number() as usize;
+        self.0.split_off(..length).unwrap_or_default()
+    }
+
+    fn end(&mut self, written: u64) -> Life {
+        let (at, collect_at) = (written.wrapping_sub(self.number()), written.wrapping_add(self.number()));
+        Life::Dead { at, collect_at, expired: self.number() != 0 }
+    }
+
+    fn owner(&mut self) -> Box<Owner> {
+        let (user, revocation_epoch) = (self.sized().into(), self.number());
+        let labels = (0..self.number()).map(|_| (self.sized().into(), self.sized().into())).collect();
+        Box::new(Owner { user, revocation_epoch, labels })
+    }
+}
+
+#[cfg(test)]
+impl PackedRecord {
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+}
