@@ -53,15 +53,22 @@ const ANYTHING: Allowance = Allowance { round_trips: 0, wait: seconds(3_600), er
 pub fn judge<'a>(scenario: &Scenario, request: &'a Request) -> Option<Symptom<'a>> {
     let (exposure, outage) = (request.exposure(scenario), scenario.outage_before(request.ended));
     let round_trip = round_trip(scenario, request);
-    let allowed = outage.map(|outage| allowance(scenario, request, exposure, &outage)).unwrap_or_default();
+    let allowed = outage.as_ref().map(|outage| allowance(scenario, request, exposure, outage)).unwrap_or_default();
     let work = LOCAL_WORK + if request.operation == Operation::Move { MOVE_COMMIT } else { Duration::ZERO };
     let budget = work + round_trip * (request.round_trips(scenario) + allowed.round_trips) + allowed.wait;
     if request.error.is_some() && !allowed.error || request.ended - request.first_in_line > budget {
         return Some(Symptom::Unserved(request, exposure));
     }
     let election = if scenario.fault.is_of_one_node() { ELECTION } else { Duration::ZERO };
-    let is_blocked = request.first_in_line - request.sent > BLOCKED_MAX + election + 4 * round_trip;
+    // A failback fails no request, so one that waits for it holds up those behind it.
+    let failback =
+        if outage.is_some_and(|outage| may_meet_failback(request, &outage)) { FAILBACK_WAIT } else { Duration::ZERO };
+    let is_blocked = request.first_in_line - request.sent > failback.max(BLOCKED_MAX + election + 4 * round_trip);
     (is_blocked && request.is_multiplexed && exposure == Exposure::Unrelated).then_some(Symptom::BlockedConnection)
+}
+
+fn may_meet_failback(request: &Request, outage: &Range<Duration>) -> bool {
+    request.ended > outage.end + HOLD_OFF && request.sent < outage.end + CATCH_UP + HOLD_OFF
 }
 
 /// The longest WAN round trip while a request was in flight.
@@ -115,9 +122,7 @@ fn of_lost_region(
     match exposure {
         _ if request.sent > caught_up + FAILBACK => Allowance::default(),
         Exposure::Inside if request.sent < caught_up => ANYTHING,
-        _ if request.ended > outage.end + HOLD_OFF && request.sent < caught_up + HOLD_OFF => {
-            Allowance { round_trips: 2, wait: FAILBACK_WAIT, error: false }
-        }
+        _ if may_meet_failback(request, outage) => Allowance { round_trips: 2, wait: FAILBACK_WAIT, error: false },
         // Its requests go to the acting primary, whose key leases it has to get or give up.
         Exposure::Inside => Allowance { round_trips: 2, ..Allowance::default() },
         _ if is_failing_over && scenario.fault.is_partial() => ANYTHING,
