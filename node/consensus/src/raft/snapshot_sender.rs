@@ -8,7 +8,7 @@
 use super::{
     GroupParts,
     position::{POSITION_KEY, Position, index_of, position_of},
-    snapshot_file::{SnapshotFile, SnapshotWriter},
+    snapshot_file::{SnapshotFile, SnapshotWriter, remove_if_present},
     types::LogId,
 };
 use parking_lot::Mutex;
@@ -21,7 +21,7 @@ use std::{
     io,
     path::{Path, PathBuf},
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicUsize, Ordering},
     },
 };
@@ -39,11 +39,18 @@ pub struct SnapshotSender {
     directory: PathBuf,
     /// The position of the file, set as soon as it is known.
     pinned: Mutex<Option<Position>>,
-    /// The position and path of the file that was begun last.
-    begun: Mutex<Option<(Position, PathBuf)>>,
+    /// The file that was begun last. Its writer stops when this is dropped.
+    begun: Mutex<Option<Arc<Target>>>,
     /// Locked while the file is created or removed.
     file: tokio::sync::Mutex<Option<SnapshotFile>>,
     sending: AtomicUsize,
+}
+
+/// A file to write.
+#[derive(Clone)]
+struct Target {
+    meta: Position,
+    path: PathBuf,
 }
 
 fn prefix(group: GroupId) -> String {
@@ -128,9 +135,9 @@ impl SnapshotSender {
         // The random part distinguishes files that two senders made for the same index, because their bytes may
         // differ.
         let name = format!("{}{index:020}-{:016x}.snapshot", prefix(self.group), self.env.random.next_u64());
-        let path = self.directory.join(name);
-        *self.begun.lock() = Some((meta.clone(), path.clone()));
-        let written = write(self.env.clone(), self.pacer.clone(), path, meta.clone(), view);
+        let target = Target { meta: meta.clone(), path: self.directory.join(name) };
+        let target = Arc::downgrade(self.begun.lock().insert(Arc::new(target)));
+        let written = write(self.env.clone(), self.pacer.clone(), target, view);
         let made = blocking(&self.env, "snapshot-write", written).await.inspect_err(|_| *self.pinned.lock() = None)?;
         *file = Some(made.clone());
         Ok((meta, made))
@@ -138,7 +145,7 @@ impl SnapshotSender {
 
     /// As much of a new file as [`Self::file`] has written so far.
     pub async fn unfinished_file(&self) -> Option<(Position, SnapshotFile)> {
-        let ((meta, path), disk) = (self.begun.lock().clone()?, self.env.disk.clone());
+        let (Target { meta, path }, disk) = (self.begun.lock().as_deref()?.clone(), self.env.disk.clone());
         let file = blocking(&self.env, "snapshot-send", async move { SnapshotFile::open(&disk, &path) }).await;
         Some((meta, file.ok()?))
     }
@@ -191,29 +198,43 @@ impl SnapshotSender {
 
     async fn remove(&self, file: &mut Option<SnapshotFile>) -> io::Result<()> {
         *self.pinned.lock() = None;
-        *self.begun.lock() = None;
-        let Some(file) = file.take() else { return Ok(()) };
+        let Some(path) = self.begun.lock().take().map(|begun| begun.path.clone()) else { return Ok(()) };
         // Deleting a large file takes time.
-        let env = self.env.clone();
-        blocking(&self.env, "snapshot-remove", async move { file.remove(&env).await }).await
+        let (env, file) = (self.env.clone(), file.take());
+        let removed = async move {
+            match file {
+                Some(file) => file.remove(&env).await,
+                // Its transfer was cancelled while it was being written.
+                None => remove_if_present(&*env.disk, &path),
+            }
+        };
+        blocking(&self.env, "snapshot-remove", removed).await
     }
 }
 
-async fn write(env: Env, pacer: Pacer, path: PathBuf, meta: Position, view: Box<dyn View>) -> io::Result<SnapshotFile> {
-    write_rows(&env, pacer, &path, &meta, &*view).await.inspect_err(|_| {
+async fn write(env: Env, pacer: Pacer, target: Weak<Target>, view: Box<dyn View>) -> io::Result<SnapshotFile> {
+    let Target { meta, path } = target.upgrade().as_deref().cloned().ok_or(io::ErrorKind::Interrupted)?;
+    write_rows(&env, pacer, &path, &meta, &*view, || target.strong_count() > 0).await.inspect_err(|_| {
         // A partial file is useless, and the disk may be full because of it.
         let _gone = env.disk.remove(&path);
     })?;
     SnapshotFile::open(&env.disk, &path)
 }
 
-async fn write_rows(env: &Env, mut pacer: Pacer, path: &Path, meta: &Position, view: &dyn View) -> io::Result<()> {
+async fn write_rows(
+    env: &Env,
+    mut pacer: Pacer,
+    path: &Path,
+    meta: &Position,
+    view: &dyn View,
+    is_needed: impl Fn() -> bool,
+) -> io::Result<()> {
     let file = env.disk.open(path, true)?;
     let mut writer = SnapshotWriter::begin(&*file, meta)?;
     // The position is in the head of the file, so its row is skipped.
     let mut from = vec![POSITION_KEY[0] + 1];
 
-    loop {
+    while is_needed() {
         let mut stopped_at = None;
         let scanned = view.scan(&from, ALL, &mut |key, value| {
             if writer.wants_sync() {
@@ -232,4 +253,5 @@ async fn write_rows(env: &Env, mut pacer: Pacer, path: &Path, meta: &Position, v
         }
         writer.sync().await?;
     }
+    Err(io::ErrorKind::Interrupted.into())
 }

@@ -4,6 +4,7 @@ mod checkpoint_interval;
 mod checkpointer;
 mod full_log;
 mod recovery;
+mod unfinished_snapshots;
 
 use super::{Applied, GroupOptions, GroupParts, Loading, Machine, Proposal, RaftServer, RunningGroup, Unsaved};
 use crate::peers::{Reply, Rpc, RpcOptions, Service, simulated::SimulatedNetwork};
