@@ -63,7 +63,7 @@ impl Pipeline {
                 .as_ref()
                 .map(|early| |at, outcome| early(at, only(reply.decode_outcomes(codec, at, vec![outcome]))));
             let early = early.as_ref().map(|early| early as _);
-            reply.decode_outcomes(codec, 0, route.write_reporting(ForwardScope::World, commands, early).await)
+            reply.decode_outcomes(codec, 0, route.write_coalesced(commands, early).await)
         };
         reply.finish_writes(&codec.store, &outcomes).await;
         outcomes
@@ -77,7 +77,7 @@ impl Pipeline {
         } else {
             let early =
                 early.as_ref().map(|early| |at, answer| early(at, only(reply.decode_answers(codec, at, vec![answer]))));
-            route.read_reporting(reads, is_atomic, early.as_ref().map(|early| early as _)).await
+            route.read_coalesced(reads, is_atomic, early.as_ref().map(|early| early as _)).await
         };
         let answers = reply.decode_answers(codec, 0, answers);
         reply.finish(&answers, |_| false);

@@ -110,7 +110,7 @@ pub const MEMORY_FULL: Call<Empty> = Call::new(37).untagged();
 /// As [`WRITE`], but commands that would wait for another region are refused as deferred.
 pub const WRITE_IMMEDIATE: Call<ShardWrites, FromLeader<Vec<Outcome>>> = Call::new(38).since(13);
 
-/// As [`READ`], without the answers that would wait for another region.
+/// As [`READ`], without the answers that would delay the others: see `propose/immediate.rs`.
 pub const READ_IMMEDIATE: Call<ShardReads, FromLeader<Vec<Option<Answer>>>> = Call::new(39).since(13);
 
 /// As [`MEMORY_FULL`], with a level.

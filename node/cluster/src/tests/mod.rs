@@ -2,6 +2,7 @@
 
 pub(crate) mod changes;
 pub(crate) mod clocks;
+mod coalescing;
 pub(crate) mod encoding;
 pub(crate) mod feeds;
 pub(crate) mod joining;

@@ -4,7 +4,7 @@ use super::{Sessions, engine_rows, write_waits::Period};
 use crate::trace::{Reason, waiting};
 use parking_lot::Mutex;
 use sojourn_core::{
-    Answer, Command, Fields, Key, NamespaceId, Query, Record, Stamp, State, query::Filter, state::ColdSession,
+    Answer, Command, Fields, Key, Life, NamespaceId, Query, Record, Stamp, State, query::Filter, state::ColdSession,
 };
 use sojourn_storage::engine::{GroupRows, GroupStorage};
 use std::{io, sync::Arc};
@@ -82,6 +82,16 @@ impl Sessions {
                 return Ok(answer);
             }
         }
+    }
+
+    /// Whether a read would wait for the disk or for the log, or would return more than `bytes_max`.
+    pub fn is_slow(&self, now: Stamp, query: &Query, bytes_max: u64) -> bool {
+        query.session().is_some_and(|(key, projection)| {
+            self.record(key).filter(|record| record.life == Life::Live).is_some_and(|record| {
+                !record.is_live(now)
+                    || projection.needs_fields() && (record.is_cold() || record.body_bytes() > bytes_max)
+            })
+        })
     }
 
     /// Answers a query for the sessions of slots that are moving, with all fields.

@@ -13,6 +13,6 @@ mod waits;
 
 pub use context::{TraceContext, TraceParent};
 pub(crate) use request::{Call, told};
-pub use request::{Served, Story, context, end, hold_up, name_session, note, now, waiting};
+pub use request::{Served, Story, context, end, for_batch, hold_up, name_session, note, now, sharing, waiting};
 pub use tracer::{MILLION, Span, SpanKind, Spans, Tracer};
 pub use waits::{NOTED_MIN, Reason, Wait};

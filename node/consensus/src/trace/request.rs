@@ -212,6 +212,26 @@ pub async fn waiting<T>(reason: Reason, work: impl Future<Output = T>) -> T {
     .await
 }
 
+/// Serves work that the present request shares with others. It is not traced, and [`end`] returns its waits.
+pub fn for_batch() -> Served {
+    Served::new(PRESENT.try_with(|request| Request::of_node(request.traces.clone(), "batch", None)).ok())
+}
+
+/// Waits for the result of such work, and takes its waits for those of the present request.
+///
+/// # Errors
+/// That of `work`.
+pub async fn sharing<T, E>(work: impl Future<Output = Result<(T, Arc<[Wait]>), E>>) -> Result<T, E> {
+    let before = PRESENT.try_with(|request| request.progress.lock().waits.total()).unwrap_or_default();
+    let (result, shared) = work.await?;
+    let _nobody_asks = PRESENT.try_with(|request| {
+        let waits = &mut request.progress.lock().waits;
+        let overlap = waits.total().saturating_sub(before);
+        shared.iter().for_each(|wait| waits.add(*wait, waits.total() - overlap));
+    });
+    Ok(result)
+}
+
 /// Notes a wait of the present request that is over.
 pub fn note(reason: Reason, (began, ended): (Instant, Instant)) {
     let note = |request: &Arc<Request>| {

@@ -18,6 +18,9 @@ use sojourn_core::{
 };
 use std::{collections::BTreeSet, sync::Arc};
 
+/// A larger answer is sent by itself.
+const ANSWER_BYTES_MAX: u64 = 64 << 10;
+
 impl ShardLeader {
     pub(super) fn write_immediate(
         &self,
@@ -51,7 +54,7 @@ impl ShardLeader {
         })
     }
 
-    /// As [`Self::read`], with `None` for the queries that would wait.
+    /// As [`Self::read`], with `None` for the queries that would wait for another region, the disk or the log, or are large.
     pub async fn read_immediate(
         &self,
         shard: ShardId,
@@ -59,14 +62,19 @@ impl ShardLeader {
         forwarded: Option<(NodeId, Bytes)>,
     ) -> Result<Vec<Option<Answer>>, WriteError> {
         let held = self.confirm(shard, forwarded).await?;
-        let view = LeaderView::new(self.host.router()?.ok_or(WriteError::NotLeader)?, &held)?;
-        let reader = Reader { leader: self, held: &held, now: view.now, view: Some(&view) };
+        let view = self.host.router()?.map(|router| LeaderView::new(router, &held)).transpose()?;
+        let (view, now) = (view.as_ref(), held.proposer.lead()?);
+        let reader = Reader { leader: self, held: &held, now, view };
         let (mut answers, mut deferred) = (Vec::with_capacity(queries.len()), BTreeSet::new());
         for query in queries {
-            let is_immediate = !deferred.contains(&query.key()) && reads::is_immediate(&view, query);
+            let is_immediate = !deferred.contains(&query.key())
+                && !held.group.machine().is_slow(now, query, ANSWER_BYTES_MAX)
+                && view.is_none_or(|view| reads::is_immediate(view, query));
             let answer = if is_immediate { reader.answer(query).await.ok() } else { None };
             // Checked after the read, because a write may have been applied just before it.
-            let answer = answer.filter(|answer| shown_session((query, answer)).is_none_or(|key| view.is_visible(key)));
+            let answer = answer.filter(|answer| {
+                shown_session((query, answer)).zip(view).is_none_or(|(key, view)| view.is_visible(key))
+            });
             deferred.extend(answer.is_none().then(|| query.key()));
             answers.push(answer);
         }

@@ -4,6 +4,7 @@
 //! What few requests need is boxed. A future has room for all that it may wait for, and each request would allocate and copy that.
 
 pub(crate) mod backpressure;
+mod coalescing;
 mod failover;
 pub(crate) mod leader_cache;
 pub(crate) mod leaders;
@@ -58,7 +59,8 @@ pub(crate) struct ShardRouter {
     pub codec: Weak<Codec>,
     pub request_ids: Arc<RequestIds>,
     /// Limits the requests that this node has in flight in each shard.
-    backpressure: Backpressure,
+    pub backpressure: Backpressure,
+    coalescer: coalescing::Coalescer,
     outages: failover::Outages,
     /// The shards' leaders, as other nodes reported them.
     pub leaders: LeaderCache,
@@ -68,8 +70,8 @@ pub(crate) struct ShardRouter {
 
 impl ShardRouter {
     pub fn new(host: Arc<Host>, propose: Arc<ShardLeader>, request_ids: Arc<RequestIds>, codec: Weak<Codec>) -> Self {
-        let (backpressure, outages, leaders, topology) = Default::default();
-        Self { host, propose, codec, request_ids, backpressure, outages, leaders, topology }
+        let (backpressure, coalescer, outages, leaders, topology) = Default::default();
+        Self { host, propose, codec, request_ids, backpressure, coalescer, outages, leaders, topology }
     }
 
     /// As [`Backend::write`](crate::backend::Backend::write). Writes of sessions that another region orders are forwarded

@@ -47,6 +47,27 @@ impl ShardRouter {
         requests > 1 && self.host.router.get().is_some() && !self.host.env.planted_bugs.has(Bug::BatchesFailTogether)
     }
 
+    /// `None` for each query that has to be sent again by itself.
+    pub(super) async fn read_immediate(
+        &self,
+        shard: ShardId,
+        all: &[Query],
+    ) -> Result<Vec<Option<Answer>>, Unavailable> {
+        let once = |lead: KnownLeader| async move {
+            if lead.node == self.host.options.node {
+                return self.tried(shard, lead, self.propose.read_immediate(shard, all, None).await);
+            }
+            let vote = self.host.shards.get(shard).and_then(|held| held.group.vote()).unwrap_or_default();
+            self.forward(local::READ_IMMEDIATE, (shard, lead), &(shard, vote, all.to_vec()), TRY_TIMEOUT_MAX).await
+        };
+        let is_final = |answer: &Answer| !matches!(answer, Answer::SlotMoved { .. } | Answer::Withheld(_));
+        let answers = match self.retry_at_leader(shard, (None, 0), once).await {
+            Err(Unavailable::NotActing { .. }) => Vec::new(),
+            answers => answers?,
+        };
+        Ok(answers.into_iter().map(|answer| answer.filter(is_final)).collect())
+    }
+
     pub(super) async fn run_in_parts<R: Request>(
         &self,
         shards: Vec<ShardId>,
@@ -148,19 +169,7 @@ impl Request for Query {
         Target { router, shard, .. }: Target<'_>,
         all: &[Self],
     ) -> Result<Vec<Option<Answer>>, Unavailable> {
-        let once = |lead: KnownLeader| async move {
-            if lead.node == router.host.options.node {
-                return router.tried(shard, lead, router.propose.read_immediate(shard, all, None).await);
-            }
-            let vote = router.host.shards.get(shard).and_then(|held| held.group.vote()).unwrap_or_default();
-            router.forward(local::READ_IMMEDIATE, (shard, lead), &(shard, vote, all.to_vec()), TRY_TIMEOUT_MAX).await
-        };
-        let is_final = |answer: &Answer| !matches!(answer, Answer::SlotMoved { .. } | Answer::Withheld(_));
-        let answers = match router.retry_at_leader(shard, (None, 0), once).await {
-            Err(Unavailable::NotActing { .. }) => Vec::new(),
-            answers => answers?,
-        };
-        Ok(answers.into_iter().map(|answer| answer.filter(is_final)).collect())
+        router.read_immediate(shard, all).await
     }
 
     async fn send(Target { router, shard, .. }: Target<'_>, part: &[Self]) -> Results<Answer> {

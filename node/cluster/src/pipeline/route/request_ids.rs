@@ -2,7 +2,10 @@
 
 use parking_lot::Mutex;
 use sojourn_core::{Command, Op, Request, ShardId};
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// A shard, and whether the requests may span keys. Those are numbered apart: they may stay open while their keys move, and would
 /// keep later requests from being settled, and so other keys from moving.
@@ -37,7 +40,7 @@ impl RequestIds {
 
     /// Gives request ids to those of `commands` that have none. The ids stay open, and so the shards remember the
     /// answers, until the ticket is dropped.
-    pub fn name<'a, 'c>(&'a self, shard: ShardId, commands: impl IntoIterator<Item = &'c mut Command>) -> Ticket<'a> {
+    pub fn name<'c>(self: &Arc<Self>, shard: ShardId, commands: impl IntoIterator<Item = &'c mut Command>) -> Ticket {
         let mut shards = self.shards.lock();
         let mut sequences = Vec::new();
         for command in commands.into_iter().filter(|command| command.request.origin == 0 && is_remembered(&command.op))
@@ -52,7 +55,7 @@ impl RequestIds {
             command.request = Request { origin, sequence, settled };
             sequences.push((spans_keys, sequence));
         }
-        Ticket { requests: self, shard, sequences }
+        Ticket { requests: self.clone(), shard, sequences }
     }
 
     /// Closes one id before its ticket is dropped.
@@ -92,13 +95,13 @@ fn is_remembered(op: &Op) -> bool {
 }
 
 /// Request ids that may still be sent again.
-pub struct Ticket<'a> {
-    requests: &'a RequestIds,
+pub struct Ticket {
+    requests: Arc<RequestIds>,
     shard: ShardId,
     sequences: Vec<(bool, u64)>,
 }
 
-impl Drop for Ticket<'_> {
+impl Drop for Ticket {
     fn drop(&mut self) {
         let mut shards = self.requests.shards.lock();
         for (spans_keys, sequence) in &self.sequences {
@@ -120,7 +123,7 @@ mod tests {
 
     #[test]
     fn what_is_open_is_not_settled_and_what_is_not_remembered_has_no_name() {
-        let requests = RequestIds::new(7);
+        let requests = Arc::new(RequestIds::new(7));
         let shard = ShardId(2);
         let mut first = [command(Op::Touch)];
         let open = requests.name(shard, &mut first);
@@ -135,7 +138,7 @@ mod tests {
 
     #[test]
     fn a_command_that_waits_for_its_keys_to_move_lets_other_writes_settle() {
-        let requests = RequestIds::new(7);
+        let requests = Arc::new(RequestIds::new(7));
         let mut transaction = [command(Op::Exec { watched: Vec::new(), steps: Vec::new() })];
         let _open = requests.name(ShardId(0), &mut transaction);
         let mut write = [command(Op::Touch)];
