@@ -1,4 +1,6 @@
 //! Page views over many sessions, each more than a minute after its last. Touches of fresh sessions would stay out of Sojourn's log.
+//!
+//! A second comparison follows with a `touch_interval` that keeps these out of it too.
 
 use super::{
     Plan,
@@ -7,12 +9,15 @@ use super::{
 };
 use crate::{
     load::{Distribution, Operation, Values, fill_pipelined},
-    peers::Store,
+    peers::{Servers, Store},
 };
 use anyhow::Context;
+use sojourn_test_kit::client::admin::{AGREED_MAX, DEFAULT_NAMESPACE, change, request, wait_settings};
 use std::{thread::sleep, time::Instant};
 
 const VALUE_BYTES: usize = 150;
+
+const LONG_INTERVAL: &str = "1h";
 
 pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Vec<Rate>> {
     let (sessions, mut running, mut filled) = (plan.sessions_held, Vec::new(), Instant::now());
@@ -32,5 +37,17 @@ pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Vec
         distribution: Distribution::Uniform,
         sessions,
     };
-    rates::compare(&running, &workload, plan, &mut 0, tell)
+    let mut all = rates::compare(&running, &workload, plan, &mut 0, tell)?;
+
+    let (settings, label) = ([("touch_interval", LONG_INTERVAL)], format!("touch_interval = {LONG_INTERVAL}"));
+    for store in &running {
+        if let Servers::Region(region) = &store.servers {
+            request("PATCH", DEFAULT_NAMESPACE, &change(&settings)).until_done(region.first().http, AGREED_MAX)?;
+            wait_settings(region.nodes(), &settings)?;
+        }
+    }
+    tell(&label);
+    let unlogged = rates::compare(&running, &workload, plan, &mut 0, tell)?;
+    all.extend(unlogged.into_iter().map(|rate| Rate { workload: format!("{}, {label}", rate.workload), ..rate }));
+    Ok(all)
 }
