@@ -174,4 +174,21 @@ mod tests {
         }
         assert!(!upkeep.holds_deleted());
     }
+
+    #[test]
+    fn a_growing_table_is_synced_after_each_mebibyte() {
+        let keyspace = tempfile::tempdir().expect("a directory");
+        fs::create_dir(keyspace.path().join("tables")).expect("created");
+        let path = keyspace.path().join("tables/1");
+        let (table, upkeep, mut synced) =
+            (File::create(&path).expect("created"), Upkeep::new(|_, _| true), BTreeMap::new());
+        upkeep.work.lock().is_running = true;
+        let _watched = upkeep.watch(1, keyspace.path());
+        let synced_halves = [0, 1, 2, 3, 5].map(|halves| {
+            table.set_len(halves * SYNC_BYTES / 2).expect("room");
+            upkeep.sync_growing(&mut synced);
+            synced[&path] * 2 / SYNC_BYTES
+        });
+        assert_eq!(synced_halves, [0, 0, 2, 2, 5]);
+    }
 }
