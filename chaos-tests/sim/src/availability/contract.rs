@@ -159,9 +159,9 @@ mod tests {
     use super::*;
     use crate::availability::{request::Home, scenario::Node};
 
-    /// Whether a read in na of a session of `home` passes. It is sent at `second`, and eu has the fault from second 10 on.
-    fn passes(fault: Fault, home: usize, second: u64, (took_ms, error): (u64, Option<&str>)) -> bool {
-        let scenario = Scenario {
+    /// eu has the fault from second 10 on.
+    fn scenario(fault: Fault) -> Scenario {
+        Scenario {
             consistency: Consistency::Strong,
             is_ack_geo: false,
             delay: Duration::from_millis(80),
@@ -171,13 +171,17 @@ mod tests {
             heals: false,
             victim: Node { region: 1, machine: 0 },
             control_leader: Node::default(),
-        };
+        }
+    }
+
+    /// Whether a read in na of a session of `home` passes, if it is sent at `second`.
+    fn passes(fault: Fault, home: usize, second: u64, (took_ms, error): (u64, Option<&str>)) -> bool {
         let request = Request {
             ended: seconds(second) + Duration::from_millis(took_ms),
             error: error.map(str::to_owned),
             ..Request::new(Operation::Read, Home::In(home), Node::default(), seconds(second))
         };
-        judge(&scenario, &request).is_none()
+        judge(&scenario(fault), &request).is_none()
     }
 
     #[test]
@@ -192,5 +196,19 @@ mod tests {
         assert_eq!([0, 1, 2].map(|home| passes(Fault::RegionKilled, home, 11, waited)), [false, true, false]);
         assert!(!passes(Fault::RegionKilled, 1, 11, failed), "it has to wait");
         assert_eq!([9, 24, 26].map(|second| passes(Fault::NoQuorum, 1, second, failed)), [false, true, false]);
+    }
+
+    #[test]
+    fn only_a_failback_may_hold_up_a_shared_connection_for_seconds() {
+        let passes = |(second, in_line): (u64, u64)| {
+            let ended = seconds(second + in_line);
+            let read = Request::new(Operation::Read, Home::In(0), Node::default(), seconds(second));
+            judge(
+                &scenario(Fault::RegionReturns),
+                &Request { first_in_line: ended, ended, is_multiplexed: true, ..read },
+            )
+            .is_none()
+        };
+        assert_eq!([(11, 3), (62, 3), (62, 5), (80, 3)].map(passes), [false, true, false, false]);
     }
 }

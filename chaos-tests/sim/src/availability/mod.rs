@@ -11,6 +11,8 @@ mod finding;
 pub mod prove;
 mod request;
 mod scenario;
+#[cfg(test)]
+mod scripted;
 mod status;
 mod workload;
 
@@ -70,8 +72,18 @@ impl Run {
 
 /// Runs one plan on the calling thread's simulation.
 pub async fn play(plan: &Plan) -> Report {
-    let (mut rng, ledger) = (StdRng::seed_from_u64(plan.seed), Ledger::new(plan.print, String::new()));
-    let mut scenario = Scenario::draw(plan.fault, &mut rng);
+    let mut rng = StdRng::seed_from_u64(plan.seed);
+    let scenario = Scenario::draw(plan.fault, &mut rng);
+    play_with(plan, scenario, rng, workload::run).await
+}
+
+async fn play_with(
+    plan: &Plan,
+    mut scenario: Scenario,
+    mut rng: StdRng,
+    workload: impl AsyncFnOnce(&Arc<Run>),
+) -> Report {
+    let ledger = Ledger::new(plan.print, String::new());
     let cluster = Cluster::start(plan, &scenario, &mut rng);
     let regions = cluster.regions.clone();
     if let Ok(control_leader) = timeout(READY_WITHIN, cluster.until_ready(&scenario)).await {
@@ -82,7 +94,7 @@ pub async fn play(plan: &Plan) -> Report {
         ledger.note(format_args!("READY {scenario}"));
         ledger.count(format!("fault: {}", scenario.fault));
         let run = Arc::new(Run { scenario, cluster, ledger: ledger.clone(), began: Instant::now(), rng: rng.into() });
-        futures::join!(faults::inject(&run), status::watch(&run), workload::run(&run));
+        futures::join!(faults::inject(&run), status::watch(&run), workload(&run));
     } else {
         ledger.violation("progress", format!("the cluster is not ready after {READY_WITHIN:?} ({scenario})"));
     }

@@ -17,7 +17,7 @@ mod move_commits;
 pub(crate) mod reads;
 mod remote_regions;
 pub(crate) mod rollback_fence;
-mod rounds;
+pub(crate) mod rounds;
 pub(crate) mod snapshots;
 mod view;
 pub mod waits;

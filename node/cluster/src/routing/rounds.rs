@@ -24,7 +24,7 @@ use std::{
 use tokio::time::{Instant, timeout};
 
 /// How long a region must neither answer nor replicate before a lookup goes on without it.
-const SILENT_AFTER: Duration = Duration::from_secs(2);
+pub(crate) const SILENT_AFTER: Duration = Duration::from_secs(2);
 
 /// How often a round checks whether it may stop waiting.
 const CHECK_EVERY: Duration = Duration::from_millis(50);

@@ -1,6 +1,6 @@
 //! Which home regions cannot be served at the moment, but probably soon. Nobody waits for an outage that needs an operator.
 
-use crate::rpc::directory::RegionDirectory;
+use crate::{routing::rounds, rpc::directory::RegionDirectory};
 use parking_lot::Mutex;
 use sojourn_consensus::peers::RemoteRoster;
 use sojourn_core::{
@@ -76,9 +76,18 @@ pub(super) fn seems_healthy(region: RegionId, world: &ControlState, directory: &
 
 /// Whether a region has only just fallen silent. Its key leases are waited out, even if it is nobody's primary, as when it flaps.
 pub(super) fn delays_lookups(region: RegionId, world: &ControlState, directory: &RegionDirectory) -> bool {
+    fell_silent_within(KEY_LEASES_MAX, region, world, directory)
+}
+
+/// Whether it is too early for any lookup to go on without that region.
+pub(super) fn blocks_lookups(region: RegionId, world: &ControlState, directory: &RegionDirectory) -> bool {
+    fell_silent_within(rounds::SILENT_AFTER, region, world, directory)
+}
+
+fn fell_silent_within(time: Duration, region: RegionId, world: &ControlState, directory: &RegionDirectory) -> bool {
     world.has_grantors()
         && world.is_automatic(region)
-        && (silent_after(world)..KEY_LEASES_MAX).contains(&directory.silent_nodes.silence_of(region))
+        && (silent_after(world)..time).contains(&directory.silent_nodes.silence_of(region))
 }
 
 /// Whether most nodes of a home region's primary are down or stalled. It may still answer, so only shared connections avoid it.

@@ -2,7 +2,7 @@
 
 use super::{
     super::ShardRouter,
-    outages::{cannot_commit, delays_lookups, seems_healthy},
+    outages::{blocks_lookups, cannot_commit, delays_lookups, seems_healthy},
 };
 use crate::{
     backend::{Unavailable, failover_wait::FailoverWait},
@@ -186,8 +186,15 @@ impl<'a> Waiter<'a> {
     /// A failback takes only a few round trips, and fails nobody.
     fn holds_up_others(&self) -> bool {
         self.connection.is_shared()
-            && self.began.elapsed() > self.usual_time_max()
+            && (self.began.elapsed() > self.usual_time_max() || self.is_impatient() && self.is_blocked_lookup())
             && !self.route.host.world().is_some_and(|world| world.is_failing_back())
+    }
+
+    /// Whether the keys are unknown here, and their lookup waits for a silent region.
+    fn is_blocked_lookup(&self) -> bool {
+        let Some(world) = self.route.host.world().filter(|_| self.has_replica()) else { return false };
+        self.keys.iter().all(|key| self.replica(key).is_none())
+            && world.members().any(|region| blocks_lookups(region.id, &world, self.directory))
     }
 
     /// A home region of the keys that has an outage, by this node's replica.
