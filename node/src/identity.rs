@@ -10,6 +10,7 @@ use sojourn_cluster::{
         bootstrap::enter_as_founder,
         identity::{DataDirectory, Expected, NodeIdentity},
         join::{self, NotJoinedYet},
+        later_members,
     },
     node::{RegionNode, connector::WorldConnector},
     rpc::messages::join::JoinQuestion,
@@ -96,13 +97,21 @@ pub async fn identify_and_connect(
     let rpc = Rpc::new(env.clone(), network, RpcOptions::default());
     rpc.serve(Arc::new(NotJoinedYet));
     // Nodes must be able to reach each other while they start.
-    let peers_server = PeersServer::new(caller, roster.clone(), rpc.receiver());
+    let peers_server = PeersServer::new(caller.clone(), roster.clone(), rpc.receiver());
     let peers_server = peers_server.with_certificates(certificates).writing(written);
     let peers_server = match gate {
         Some(gate) => peers_server.with_remote_regions(gate.roster(), gate.receiver()),
         None => peers_server,
     };
-    let peers = tokio::spawn(peers_server.serve(peers, stopped));
+    let peers = tokio::spawn({
+        let (enquiry, roster, joined) = (TcpEnquiry(enquiry.0.clone()), roster.clone(), config.join.clone());
+        async move {
+            tokio::select! {
+                () = peers_server.serve(peers, stopped) => {}
+                () = later_members::discover(&enquiry, &roster, &caller, joined) => {}
+            }
+        }
+    });
     let identity = match settled {
         Some(identity) => identity,
         None => {

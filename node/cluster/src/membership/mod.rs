@@ -5,6 +5,7 @@ mod delegation;
 pub(crate) mod discovery;
 pub mod identity;
 pub mod join;
+pub mod later_members;
 pub(crate) mod leader_balance;
 pub(crate) mod load;
 pub(crate) mod members;
