@@ -2,7 +2,7 @@
 
 use crate::{
     command::{MintedIds, Rules},
-    ids::NamespaceId,
+    ids::{NamespaceId, Stamp},
     migration::Moving,
 };
 use std::collections::BTreeMap;
@@ -216,11 +216,16 @@ pub struct Policy {
     pub consistency: Consistency,
     /// Whether logouts wait for another region.
     pub logout_ack: LogoutAck,
+    /// Former values of `touch_interval_ms`, each with the time until which leaders may have used it. Not a setting.
+    pub former_touch_intervals: Vec<(Stamp, Option<u64>)>,
 }
 
 const MINUTE_MS: u64 = 60_000;
 const DAY_MS: u64 = 24 * 60 * MINUTE_MS;
 const KIB: u64 = 1024;
+
+/// How long a changed policy may take to reach all leaders.
+const PROPAGATION_MS: u64 = 10_000;
 
 /// See [`Policy::wait_fresh_ms`].
 const WAIT_FRESH_MS: u64 = 50;
@@ -260,6 +265,7 @@ impl Default for Policy {
             abroad: Abroad::default(),
             consistency: Consistency::default(),
             logout_ack: LogoutAck::default(),
+            former_touch_intervals: Vec::new(),
         }
     }
 }
@@ -308,6 +314,27 @@ impl Policy {
     /// For a session with this idle timeout: how much later than the logged deadline a touch must be to be logged.
     pub fn touch_interval_ms(&self, idle_timeout_ms: u64) -> u64 {
         touch_interval_ms(self.touch_interval_ms, idle_timeout_ms)
+    }
+
+    /// The longest such interval since a session was last `written`. A lost leader may have confirmed a touch under any of them.
+    pub fn longest_touch_interval_ms(&self, idle_timeout_ms: u64, written: Stamp) -> u64 {
+        let former = self.former_touch_intervals.iter().filter(|(until, _)| written < *until);
+        former
+            .map(|(_, former)| touch_interval_ms(*former, idle_timeout_ms))
+            .fold(self.touch_interval_ms(idle_timeout_ms), u64::max)
+    }
+
+    /// Records that the touch interval was `former` until `now`, if that is longer for any session.
+    pub fn note_former_touch_interval(&mut self, former: Option<u64>, now: Stamp) {
+        let exceeds = |one, other| {
+            [EXACT_LIFETIME_MS_MAX + 1, u64::MAX]
+                .into_iter()
+                .any(|ms| touch_interval_ms(one, ms) > touch_interval_ms(other, ms))
+        };
+        if exceeds(former, self.touch_interval_ms) {
+            self.former_touch_intervals.retain(|(_, earlier)| exceeds(*earlier, former));
+            self.former_touch_intervals.push((now + PROPAGATION_MS, former));
+        }
     }
 }
 

@@ -36,6 +36,7 @@ mod region_lifecycle;
 mod released;
 mod residency;
 mod resp;
+mod restarts;
 mod scripts;
 mod sealing;
 mod secret;

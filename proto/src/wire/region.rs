@@ -133,6 +133,7 @@ wire_struct!(Policy {
     @11 abroad,
     @12 consistency,
     @13 logout_ack,
+    @13 former_touch_intervals,
 });
 
 wire_switch!(LogoutAck: Geo, Local);

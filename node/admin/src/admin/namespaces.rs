@@ -40,7 +40,11 @@ pub async fn set(node: Node, Path(name): Path<String>, Body(body): Body<Change>)
     let Change { settings, password_hash } = body;
     let old = node.namespace(&name)?;
     tracing::info!(target: "audit", namespace = name, settings = ?settings.keys(), "updating namespace");
-    let policy = changed(old.policy, &settings, password_hash)?;
+    let former_interval_ms = old.policy.touch_interval_ms;
+    let mut policy = changed(old.policy, &settings, password_hash)?;
+    if node.admin.host.written().now() >= 13 {
+        policy.note_former_touch_interval(former_interval_ms, node.backend.now_ms());
+    }
     free_database(&node, &name, &policy).await?;
     agree(&node, RegionCommand::SetNamespace { name: name.clone(), policy: policy.clone() }).await?;
     Ok(Json(Namespace::from(&policy::Namespace { policy, ..old })))

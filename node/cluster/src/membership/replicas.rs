@@ -77,14 +77,16 @@ impl Replicas {
         Ok(())
     }
 
-    /// Looks up how often touches are logged: by the namespace's current policy, or else by the session's idle
+    /// Looks up how often touches are logged: by the namespace's policy, or else by the session's idle
     /// timeout.
     fn touch_intervals(&self) -> Intervals {
         let system = self.host.system.clone();
-        Arc::new(move |namespace, idle_timeout_ms| {
+        Arc::new(move |namespace, idle_timeout_ms, since| {
             let region = system.machine().now();
-            let policy = region.namespaces.get(&namespace).map(|namespace| namespace.policy.touch_interval_ms);
-            touch_interval_ms(policy.flatten(), idle_timeout_ms)
+            match region.namespaces.get(&namespace) {
+                Some(namespace) => namespace.policy.longest_touch_interval_ms(idle_timeout_ms, since),
+                None => touch_interval_ms(None, idle_timeout_ms),
+            }
         })
     }
 

@@ -24,8 +24,11 @@ use std::{
 };
 
 /// How far a logged deadline may fall behind the touched one, in milliseconds. Depends on the namespace and the
-/// session's idle timeout.
-pub type Intervals = Arc<dyn Fn(NamespaceId, u64) -> u64 + Send + Sync>;
+/// session's idle timeout, and is the longest that has applied since the given stamp.
+pub type Intervals = Arc<dyn Fn(NamespaceId, u64, Stamp) -> u64 + Send + Sync>;
+
+/// Asks [`Intervals`] for the current one.
+const CURRENT: Stamp = Stamp::MAX;
 
 /// Sessions that come from another leader while this node leads the shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,7 +126,7 @@ impl Touches {
 
     /// The intervals for the shortest and the longest timeout, which determine all others.
     fn policy(&self, namespace: NamespaceId) -> [u64; 2] {
-        [EXACT_LIFETIME_MS_MAX + 1, u64::MAX].map(|timeout_ms| (self.intervals)(namespace, timeout_ms))
+        [EXACT_LIFETIME_MS_MAX + 1, u64::MAX].map(|timeout_ms| (self.intervals)(namespace, timeout_ms, CURRENT))
     }
 
     /// The commands to log before writes to `keys` that are proposed now. The ticket has to be passed to
@@ -159,8 +162,9 @@ impl Touches {
             }
         }
         let Some((from, has_found)) = *scan else { return (Vec::new(), false) };
-        let (keys, next) =
-            state.read().touched_page(from, |key, record| (self.intervals)(key.namespace(), record.idle_timeout_ms));
+        let (keys, next) = state
+            .read()
+            .touched_page(from, |key, record| (self.intervals)(key.namespace(), record.idle_timeout_ms, CURRENT));
         // Logging may fail, so only a pass that finds nothing is the last.
         let has_found = has_found || !keys.is_empty();
         *scan = next.map(|next| (next, has_found)).or(has_found.then_some((0, false)));
@@ -181,7 +185,7 @@ impl TouchView<'_> {
         // A session that has just moved to another region is touched there.
         let record = state.record(key).filter(|record| state.orders(key, record))?;
         let known = self.deadline(now, state, key, &record);
-        let interval_ms = (self.intervals)(key.namespace(), record.idle_timeout_ms);
+        let interval_ms = (self.intervals)(key.namespace(), record.idle_timeout_ms, CURRENT);
         state.is_alive(now, &|_, _| known, key, &record).then_some(())?;
         let (touch, outcome) =
             touch::answer(now, command, &record, known.unwrap_or(record.idle_deadline), interval_ms)?;
@@ -212,7 +216,7 @@ impl TouchState {
         if record.written > since {
             return None;
         }
-        touch::latest_confirmed(since, record, intervals(key.namespace(), record.idle_timeout_ms))
+        touch::latest_confirmed(since, record, intervals(key.namespace(), record.idle_timeout_ms, record.written))
     }
 
     fn is_under_way(&self, key: &Key) -> bool {

@@ -62,7 +62,7 @@ pub(super) fn shard(kept: &Arc<Kept>) -> (Storage, Sessions) {
     let clock = Arc::new(ManualClock::default());
     let env = Env { clock, spawn: kept.clone(), ..VirtualEnv::on(&SimulatedDisk::new(1)) };
     let storage = Storage::open(&env, &StorageOptions::simulated("/engine")).expect("an empty disk");
-    let (intervals, notices) = (Arc::new(|_, _| 60_000), broadcast::channel(1).0);
+    let (intervals, notices) = (Arc::new(|_, _, _| 60_000), broadcast::channel(1).0);
     let machine = Sessions::new(ShardId(0), RegionId(0), 1, intervals, storage.part(1), notices, kept.clone());
     (storage, machine)
 }
@@ -195,7 +195,7 @@ async fn a_revocation_has_a_row_and_is_written_once() {
     let env = VirtualEnv::on(&SimulatedDisk::new(1));
     let storage = Storage::open(&env, &StorageOptions::simulated("/engine")).expect("an empty disk");
     let machine = || {
-        let (intervals, notices) = (Arc::new(|_, _| 0), broadcast::channel(1).0);
+        let (intervals, notices) = (Arc::new(|_, _, _| 0), broadcast::channel(1).0);
         Sessions::new(ShardId(0), RegionId(0), 1, intervals, storage.part(1), notices, env.spawn.clone())
     };
     let revoke = |machine: &Sessions, index, user: &str| {

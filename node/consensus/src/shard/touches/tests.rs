@@ -2,8 +2,9 @@
 
 use super::*;
 use sojourn_core::{
-    Answer, Condition, Expiry, Outcome, Projection, Query, RegionId, Version, command::ExpireCondition,
-    policy::touch_interval_ms,
+    Answer, Condition, Expiry, Outcome, Projection, Query, RegionId, Version,
+    command::ExpireCondition,
+    policy::{Policy, touch_interval_ms},
 };
 
 const T: Stamp = 1_700_000_000_000;
@@ -35,7 +36,7 @@ fn expire_in_an_hour() -> Command {
 
 impl Led {
     fn new() -> Self {
-        let touches = Touches::new(Arc::new(|_, idle_timeout_ms| touch_interval_ms(None, idle_timeout_ms)));
+        let touches = Touches::new(Arc::new(|_, idle_timeout_ms, _| touch_interval_ms(None, idle_timeout_ms)));
         let led = Self { touches, state: RwLock::new(State::new(RegionId(0), 1)) };
         led.touches.lead(1, T - MINUTE_MS);
         led.apply(T, &command(set()));
@@ -186,7 +187,7 @@ fn a_session_that_has_moved_to_another_region_is_not_touched_here() {
 fn a_policy_that_logs_more_often_than_before_is_caught_up_with() {
     let interval_ms = Arc::new(std::sync::atomic::AtomicU64::new(u64::MAX));
     let read = interval_ms.clone();
-    let touches = Touches::new(Arc::new(move |_, _| read.load(std::sync::atomic::Ordering::Relaxed)));
+    let touches = Touches::new(Arc::new(move |_, _, _| read.load(std::sync::atomic::Ordering::Relaxed)));
     let led = Led { touches, ..Led::new() };
     led.touches.lead(1, T - MINUTE_MS);
     assert!(led.touch(T + HOUR_MS - 1).is_some(), "never logged");
@@ -194,6 +195,25 @@ fn a_policy_that_logs_more_often_than_before_is_caught_up_with() {
     interval_ms.store(MINUTE_MS, std::sync::atomic::Ordering::Relaxed);
     led.touches.tend(&led.state);
     assert_eq!(led.touches.tend(&led.state).0, [key()], "until it is logged");
+}
+
+#[test]
+fn a_shorter_interval_does_not_undo_what_a_lost_leader_has_confirmed() {
+    let mut policy = Policy::default();
+    policy.note_former_touch_interval(Some(10 * MINUTE_MS), T + 5 * MINUTE_MS);
+    policy.touch_interval_ms = Some(0);
+    policy.note_former_touch_interval(None, T + 10 * MINUTE_MS);
+    let touches =
+        Touches::new(Arc::new(move |_, timeout_ms, since| policy.longest_touch_interval_ms(timeout_ms, since)));
+    let led = Led { touches, ..Led::new() };
+    led.change_leader(2, T + HOUR_MS / 2);
+    assert_eq!(led.touch(T + HOUR_MS / 2), None, "new touches are logged");
+    let grace_minutes = [1, 7, 12].map(|minute| {
+        let written = T + minute * MINUTE_MS;
+        led.apply(written, &command(set()));
+        led.deadline(written + HOUR_MS).map(|deadline| (deadline - written - HOUR_MS) / MINUTE_MS)
+    });
+    assert_eq!(grace_minutes, [Some(10), Some(1), None]);
 }
 
 #[test]
