@@ -142,7 +142,9 @@ fn of_lost_region(
         },
         // The successor has inherited key leases, and a region that flaps keeps getting new ones.
         _ if request.sent < failed_over + KEY_LEASES || scenario.fault == Fault::Flapping => {
-            Allowance { round_trips: 1, wait: KEY_LEASES, error: false }
+            // A shared connection does not wait for a silent region.
+            let may_meet_silence = scenario.fault == Fault::Flapping && exposure == Exposure::Coordinating;
+            Allowance { round_trips: 1, wait: KEY_LEASES, error: request.is_multiplexed && may_meet_silence }
         }
         // The returning region is asked again, and its new leaders recall their predecessors' key leases.
         _ if request.ended > outage.end && request.sent < caught_up => {

@@ -46,3 +46,18 @@ async fn only_the_first_lookup_holds_up_a_shared_connection() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn lookups_get_their_usual_time_once_a_flapping_region_is_failed_over() {
+    after(Fault::Flapping, async |run| {
+        let shared = Connection::multiplexed(run, run.scenario.healthy_region());
+        let look_up = |key| shared.send(Operation::Lookup, Home::Anywhere, &format!("GET {key}"));
+        // The region is silent for four of every six seconds.
+        sleep(Duration::from_secs(60)).await;
+        let first = look_up("a");
+        sleep(Duration::from_millis(200)).await;
+        assert_eq!(futures::join!(look_up("b"), first), (None, None));
+        assert_ne!(timeout(Duration::from_millis(500), look_up("c")).await, Ok(None));
+    })
+    .await;
+}

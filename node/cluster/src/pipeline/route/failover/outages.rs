@@ -79,9 +79,10 @@ pub(super) fn delays_lookups(region: RegionId, world: &ControlState, directory: 
     fell_silent_within(KEY_LEASES_MAX, region, world, directory)
 }
 
-/// Whether it is too early for any lookup to go on without that region.
+/// Whether it is too early for any lookup to go on without that region. One that has been failed over may be left out sooner.
 pub(super) fn blocks_lookups(region: RegionId, world: &ControlState, directory: &RegionDirectory) -> bool {
-    fell_silent_within(rounds::SILENT_AFTER, region, world, directory)
+    world.regions.values().any(|home| home.holders().contains(&region))
+        && fell_silent_within(rounds::SILENT_AFTER, region, world, directory)
 }
 
 fn fell_silent_within(time: Duration, region: RegionId, world: &ControlState, directory: &RegionDirectory) -> bool {
