@@ -29,6 +29,10 @@ async fn pieces_arrive_before_the_file_is_complete() {
     nodes.remove(2).stop(&network).await;
     let leader = write(&nodes, 0).await;
     fill(&nodes[leader].group, &disks[leader]).await;
+    // The leader may have built one for the absent follower.
+    while !nodes[leader].group.checkpointer.drop_snapshot().await.expect("removed") {
+        sleep(Duration::from_millis(5)).await;
+    }
     nodes.push(start(&network, &disks[2], 3, 1000).await);
     let first_piece = async {
         while snapshot_bytes(&disks[2]) < PIECE_BYTES {
