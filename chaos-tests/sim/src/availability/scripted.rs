@@ -51,13 +51,15 @@ async fn only_the_first_lookup_holds_up_a_shared_connection() {
 async fn lookups_get_their_usual_time_once_a_flapping_region_is_failed_over() {
     after(Fault::Flapping, async |run| {
         let shared = Connection::multiplexed(run, run.scenario.healthy_region());
-        let look_up = |key| shared.send(Operation::Lookup, Home::Anywhere, &format!("GET {key}"));
-        // The region is silent for four of every six seconds.
-        sleep(Duration::from_secs(60)).await;
-        let first = look_up("a");
-        sleep(Duration::from_millis(200)).await;
-        assert_eq!(futures::join!(look_up("b"), first), (None, None));
-        assert_ne!(timeout(Duration::from_millis(500), look_up("c")).await, Ok(None));
+        let look_up = async |number: u64| {
+            sleep(Duration::from_millis(30_000 + number * 100)).await;
+            let sent = run.now();
+            let reply = shared.send(Operation::Lookup, Home::Anywhere, &format!("GET {number}")).await;
+            reply.is_none().then(|| run.now() - sent)
+        };
+        let failed_after = futures::future::join_all((0..380).map(look_up)).await;
+        let earliest = failed_after.into_iter().flatten().min().expect("some meet the region's silence");
+        assert!(earliest > Duration::from_millis(500), "{earliest:?}");
     })
     .await;
 }

@@ -5,8 +5,9 @@ use super::store::Store;
 use crate::{backend::admit::memory_full::MemoryPressure, host::storage::LocalStorage, rpc::local};
 use sojourn_consensus::raft::Machine;
 
-/// Memory for a session besides its contents, in bytes: `compare --full --only memory`.
-pub const SESSION_OVERHEAD_BYTES: u64 = 410;
+/// Memory for a session besides its contents, in bytes: `compare --full --only memory --memory-value-bytes 1024`. Sessions that are
+/// small enough to be packed need less.
+pub const SESSION_OVERHEAD_BYTES: u64 = 320;
 
 /// The percentage of the limit that this overhead and the cache of contents may take together.
 pub const SESSIONS_PERCENT: u64 = 60;
@@ -158,7 +159,7 @@ mod tests {
     #[test]
     fn the_cache_gives_way_to_more_sessions() {
         let guard = MemoryGuard::new(1_000_000);
-        assert_eq!([0, 1_000, 2_000].map(|records| guard.cache_bytes_max(0, records)), [600_000, 190_000, 50_000]);
+        assert_eq!([0, 1_000, 2_000].map(|records| guard.cache_bytes_max(0, records)), [600_000, 280_000, 50_000]);
     }
 
     #[test]

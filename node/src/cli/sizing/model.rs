@@ -235,7 +235,7 @@ mod tests {
             (sizing.nodes, sizing.decided_by)
         };
         assert_eq!(decided(1_000_000, 1_000), (3, Decision::Replicas));
-        assert_eq!(decided(1_000_000_000, 1_000), (36, Decision::Memory));
+        assert_eq!(decided(1_000_000_000, 1_000), (29, Decision::Memory));
         assert_eq!(decided(1_000_000, 1_000_000), (59, Decision::Processors));
         assert_eq!(smallest(&demand(1_000_000_000_000, 1_000), MACHINE), None);
     }
