@@ -1,6 +1,6 @@
 //! What a world needs, reckoned from figures that were measured. Nobody is asked.
 //!
-//! The constants come from the machine of docs/performance.md. When they change, update the examples in docs/sizing.md.
+//! The constants come from docs/performance.md, and the times from its slower machine. When they change, update the examples in docs/sizing.md.
 
 use serde::Serialize;
 use sojourn_cluster::pipeline::memory_guard::{SESSION_OVERHEAD_BYTES, SESSIONS_PERCENT};
@@ -17,8 +17,8 @@ const BASE_MEMORY_BYTES: f64 = (230_u64 << 20) as f64;
 const MEMORY_PART: f64 = 0.5;
 
 /// Disk for a session besides its contents, in bytes: two keys, a head, and rows that await compaction. The peak of
-/// `compare --full --only churn --held 10000000`.
-const STORED_BYTES: f64 = 300.0;
+/// `compare --full --only churn`, less the incompressible part of its values.
+const STORED_BYTES: f64 = 200.0;
 
 /// A replica that is copied anew is on the disk three times for a moment: as it was, as it comes, and what is made of
 /// it.
@@ -32,7 +32,7 @@ const LOG_BYTES: f64 = (4_u64 << 30) as f64;
 const WRITE_US: f64 = 150.0;
 const READ_US: f64 = 53.0;
 
-/// How long a busy node takes to restart, in s: a fixed part, and one per session. From the same runs as [`BASE_MEMORY_BYTES`].
+/// How long a busy node takes to restart, in s: a fixed part, and one per session. From `compare --full --only churn`.
 const BASE_START_S: f64 = 4.5;
 const START_S: f64 = 1.4e-6;
 
@@ -240,10 +240,10 @@ mod tests {
         assert_eq!(smallest(&demand(1_000_000_000_000, 1_000), MACHINE), None);
     }
 
-    /// The peaks in docs/performance.md. A node refuses new sessions at 80% of its memory.
+    /// The peaks in docs/performance.md, and the restarts on its slower machine. A node refuses new sessions at 80% of its memory.
     #[test]
     fn the_estimates_cover_the_measured_churn() {
-        for (sessions, memory_mib, disk_mib, start_s) in [(1_000_000, 670, 1579, 5.9), (10_000_000, 4612, 4872, 18.5)] {
+        for (sessions, memory_mib, disk_mib, start_s) in [(1_000_000, 628, 713, 5.9), (10_000_000, 3241, 2622, 18.5)] {
             let node = with_nodes(&Demand { session_bytes: 150, ..demand(sessions, 1_000) }, 2, 3).node;
             assert!(node.memory_bytes_min / 10 * 8 > memory_mib << 20, "{node:?}");
             assert!(node.disk_bytes > disk_mib << 20, "{node:?}");
