@@ -17,6 +17,10 @@ impl Cluster {
     /// It exits, or is not ready in time; the text has the end of its output.
     pub fn start_dev(&mut self, program: &Path) -> anyhow::Result<()> {
         let spec = &self.layout.spec;
+        ensure!(
+            spec.regions.iter().zip(["na", "eu", "apac"]).all(|(region, usual)| region == usual),
+            "`sojourn dev` would use ports that are reserved for another test: begin with the regions na, eu, apac"
+        );
         let mut launch = self.layout.launch("dev", "dev", &[]).arguments([
             format!("--base-port={}", self.base_port),
             format!("--data-dir={}", self.data_dir.display()),

@@ -22,7 +22,7 @@ pub enum Supervisor {
 /// The cluster to start. The default is one region of three nodes.
 #[derive(Clone, Debug)]
 pub struct Spec {
-    /// The names of the regions. The first three must be `na`, `eu` and `apac`, as `sojourn dev` numbers them.
+    /// The names of the regions. Under `sojourn dev`, which numbers them by name, the first three must be `na`, `eu` and `apac`.
     pub regions: Vec<String>,
     /// A region that the configuration of the others does not list. Needs [`Supervisor::Test`].
     pub unlisted: Option<usize>,

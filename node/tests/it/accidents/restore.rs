@@ -36,7 +36,7 @@ fn a_restore_keeps_the_home_regions_that_exist() {
     old.done(&["backup", &file]);
     drop(old);
     // apac has the number that eu had.
-    let new = crate::spec("na,apac", 1).dev();
+    let new = crate::spec("na,apac", 1).serve();
     until("the dashboard lists the other region's node", || new.live(2)["remote_nodes"]["apac"][0] == "apac-0");
     new.run(&["restore", &file, "--accept-revived"]).reports(0, &["Restored 3 sessions"]);
     assert_eq!(["na", "eu", "apac"].map(|id| new.json(&["session", "get", id])["home"].clone()), ["na", "na", "apac"]);
