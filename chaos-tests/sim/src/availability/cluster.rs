@@ -42,6 +42,9 @@ pub const SHORT_LEASE_MS: u64 = LEASE_MS_DEFAULT;
 /// How much longer than the delay a frame may take.
 pub const JITTER: Duration = Duration::from_millis(2);
 
+/// The contract assumes links that are not congested. Most frames are tiny, and relays multiply them after a jump in delay.
+const WINDOW_FRAMES: usize = 1_024;
+
 /// Never bound: connections are in memory.
 const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 6_379);
 
@@ -69,7 +72,7 @@ impl Node {
 
 impl Cluster {
     pub fn start(plan: &Plan, scenario: &Scenario, rng: &mut StdRng) -> Self {
-        let (wan, consistency) = (SimulatedNetwork::far(), scenario.consistency);
+        let (wan, consistency) = (SimulatedNetwork::with_window(WINDOW_FRAMES), scenario.consistency);
         let lease_ms = if scenario.fault == Fault::ShorterLease { LONG_LEASE_MS } else { LEASE_MS_DEFAULT };
         let neighbour = |region: usize| {
             let entrances = Node::all_in(region).map(|node| node.id().0.to_string()).collect();

@@ -41,7 +41,8 @@ impl Default for Weather {
 
 #[derive(Default)]
 struct State {
-    is_far: bool,
+    /// How many frames can be in flight on a link, if several.
+    window: Option<usize>,
     weather: Weather,
     receivers: BTreeMap<NodeId, Arc<dyn Receiver>>,
     cut: BTreeSet<(NodeId, NodeId)>,
@@ -69,8 +70,13 @@ impl SimulatedNetwork {
     /// A network with long delays, as between regions: several frames are in flight at once, instead of each waiting
     /// until the one before has arrived.
     pub fn far() -> Self {
+        Self::with_window(FRAMES_ON_FAR_WAY_MAX)
+    }
+
+    /// The same with room for this many frames on each link, whatever their size.
+    pub fn with_window(frames: usize) -> Self {
         let network = Self::default();
-        network.state.lock().is_far = true;
+        network.state.lock().window = Some(frames);
         network
     }
 
@@ -258,8 +264,8 @@ impl SimulatedLink {
     }
 
     /// Carries several frames at the same time; they still arrive in order.
-    async fn carry_together(self, mut frames: mpsc::Receiver<Bytes>) {
-        let (departed, mut arriving) = mpsc::channel(FRAMES_ON_FAR_WAY_MAX);
+    async fn carry_together(self, mut frames: mpsc::Receiver<Bytes>, window: usize) {
+        let (departed, mut arriving) = mpsc::channel(window);
         let departing = async {
             while let Some(next) = self.next(&mut frames).await {
                 let due = self.due();
@@ -287,15 +293,15 @@ impl Network for SimulatedNode {
     fn open(&self, peer: NodeId, lane: Lane, receiver: Arc<dyn Receiver>) -> mpsc::Sender<Bytes> {
         let (sender, mut frames) = mpsc::channel::<Bytes>(FRAMES_IN_FLIGHT_MAX);
         let ended = Arc::new(Notify::new());
-        let is_far = {
+        let window = {
             let mut state = self.network.state.lock();
             state.ways.push((peer, Arc::downgrade(&ended)));
-            state.is_far
+            state.window
         };
         let way = SimulatedLink { network: self.network.clone(), from: self.node, to: peer, lane, receiver, ended };
         drop(spawn(async move {
-            if is_far {
-                return way.carry_together(frames).await;
+            if let Some(window) = window {
+                return way.carry_together(frames, window).await;
             }
             while let Some(next) = way.next(&mut frames).await {
                 let due = way.due();
