@@ -24,6 +24,9 @@ const MEASURE_SOON: Duration = Duration::from_millis(100);
 /// How long an answer may take. The first one has to wait until connections are opened in both directions.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// A round trip that exceeds the typical one by more is measured again.
+const UNCONFIRMED_RISE_MS_MAX: u64 = 200;
+
 /// How far the regions are apart, as round trips.
 #[derive(Default)]
 pub(crate) struct Distances {
@@ -78,17 +81,27 @@ impl Controller for LatencyProbe {
 
 impl ControlMember {
     async fn measure(self: &Arc<Self>, region: RegionId) -> Option<u64> {
+        let mut samples_ms = vec![self.probe(region).await?];
+        // An answer that a partition has held back is followed by a fast one. With a flapping region, most are held back.
+        let typical_ms = self.distances.lock().measured.get(&region).and_then(RoundTrips::typical_ms);
+        if typical_ms.is_some_and(|typical_ms| samples_ms[0] > typical_ms + UNCONFIRMED_RISE_MS_MAX) {
+            samples_ms.push(self.probe(region).await?);
+        }
+        let (round_trip_ms, mut distances) = (*samples_ms.iter().min()?, self.distances.lock());
+        samples_ms.iter().for_each(|_| distances.measured.entry(region).or_default().note(round_trip_ms));
+        self.directory.note_round_trip(Duration::from_millis(distances.longest_here_ms()));
+        Some(round_trip_ms)
+    }
+
+    /// One round trip, in ms.
+    async fn probe(self: &Arc<Self>, region: RegionId) -> Option<u64> {
         let any = || self.directory.nodes_for(region, Slot::default()).first().copied();
         let (node, began) = (self.directory.voter(region).or_else(any)?, Instant::now());
         let Answer::Distance { longest_ms } = self.ask(node, &Question::Distance, ANSWER_TIMEOUT).await? else {
             return None;
         };
-        let round_trip_ms = millis(began.elapsed());
-        let mut distances = self.distances.lock();
-        distances.measured.entry(region).or_default().note(round_trip_ms);
-        distances.told_ms.insert(region, longest_ms);
-        self.directory.note_round_trip(Duration::from_millis(distances.longest_here_ms()));
-        Some(round_trip_ms)
+        self.distances.lock().told_ms.insert(region, longest_ms);
+        Some(millis(began.elapsed()))
     }
 
     /// How long to wait for something that takes up to `near` between nearby regions, and this many round trips.

@@ -86,3 +86,16 @@ async fn the_leader_hands_over_after_the_others_have_restarted_for_new_timeouts(
         world.until("the leader restarts", |world| has_restarted(&leader) && world.leader().is_some()).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_flapping_region_does_not_seem_farther_away() {
+    let world = World::founded(16, FailoverMode::Operator).await;
+    for (is_silent, time_ms) in [(true, 4_400), (false, 1_100)].repeat(12) {
+        for (own, other) in numbers(0).flat_map(|own| [11, 12, 13, 21, 22, 23].map(|other| (own, other))) {
+            world.wan.hush(abroad(own), abroad(other), is_silent);
+        }
+        tokio::time::sleep(Duration::from_millis(time_ms)).await;
+        let round_trip = world.control(11).member.directory.round_trip();
+        assert!(round_trip < Duration::from_millis(300), "{round_trip:?}");
+    }
+}
