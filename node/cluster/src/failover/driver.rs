@@ -2,7 +2,7 @@
 
 use crate::{
     control::{
-        Control, NotAgreed,
+        Control, NotAgreed, WorldWatch,
         undone::{Undone, log_all},
     },
     host::Host,
@@ -33,6 +33,9 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// How long another region may take to send a page.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long after the leader's reply this node usually knows of a change.
+const APPLIED_WITHIN: Duration = Duration::from_millis(500);
 
 /// How often in a row a page that a shard has ignored is read again.
 const PAGE_REPEATS_MAX: u32 = 4;
@@ -132,7 +135,9 @@ impl Driver {
             }
             Duty::Report { home, epoch } => {
                 let report = report(here, *home, shards);
-                self.step(*home, *epoch, Step::Report { region: here, report }).await
+                self.step(*home, *epoch, Step::Report { region: here, report }).await?;
+                self.until_replanned(duty, shards).await;
+                Ok(())
             }
             Duty::CatchUp { home, epoch, reporters } => {
                 self.catch_up((*home, *epoch), world, shards).await?;
@@ -180,6 +185,18 @@ impl Driver {
                 }
             }
         }
+    }
+
+    /// Waits briefly until this node's metadata shows that a duty is done. The leader's reply can overtake that, and doing it again
+    /// would delay the next duty by two round trips.
+    async fn until_replanned(&self, duty: &Duty, shards: &BTreeMap<ShardId, ShardReport>) {
+        let mut world = WorldWatch::new(&self.control);
+        let replanned = async {
+            while world.latest().is_some_and(|world| plan(&world, self.host.here(), shards).contains(duty)) {
+                world.changed().await;
+            }
+        };
+        drop(tokio::time::timeout(APPLIED_WITHIN, replanned).await);
     }
 
     /// Copies what other regions hold beyond this one.

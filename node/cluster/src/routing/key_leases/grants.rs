@@ -141,7 +141,8 @@ impl SessionRouter {
         if !recalls.is_empty() {
             self.waits.count(WaitReason::Recall);
         }
-        join_all(recalls.iter().map(|recall| self.recall_one(held, recall))).await;
+        // Recalls of all keys take turns, and the newest makes the others needless.
+        join_all(recalls.iter().rev().map(|recall| self.recall_one(held, recall))).await;
     }
 
     async fn recall_one(&self, held: &Shard, recall: &Recall) {
