@@ -7,13 +7,13 @@
 //! [`ANSWER_MS_MAX`](sojourn_core::state::ANSWER_MS_MAX).
 
 use super::ShardLeader;
-use crate::{rpc::local, shards::Shard};
+use crate::{routing::rounds::SILENT_AFTER, rpc::local, shards::Shard};
 use futures::{
     future::join_all,
     stream::{FuturesUnordered, StreamExt},
 };
 use sojourn_consensus::shard::{WriteBatch, WriteError};
-use sojourn_core::{Command, Key, NodeId, Op, Request, Slot, Version};
+use sojourn_core::{Command, Key, NodeId, Op, RegionId, Request, Slot, Version};
 use std::{collections::BTreeSet, time::Duration};
 use tokio::time::{Instant, timeout_at};
 
@@ -47,9 +47,17 @@ impl ShardLeader {
             held.group.machine().audit(|state| slots.iter().flat_map(|slot| state.askers(*slot)).collect());
         let origins = Vec::from_iter(origins);
         let abroad = self.host.router.get().map(|router| router.regions.clone());
-        let asked = abroad
-            .iter()
-            .flat_map(|abroad| abroad.regions().into_iter().map(|region| abroad.settled(region, origins.clone())));
+        // The answers for a lost region stay for minutes, and each move in their slots would wait for it again.
+        let is_heard = |region: &RegionId| {
+            let client = abroad.as_ref().and_then(|abroad| abroad.client());
+            client.is_none_or(|client| {
+                client.directory.silent_nodes.silence_of(*region) < SILENT_AFTER
+                    || client.directory.unanswered_for(*region).is_zero()
+            })
+        };
+        let asked = abroad.iter().flat_map(|abroad| {
+            abroad.regions().into_iter().filter(is_heard).map(|region| abroad.settled(region, origins.clone()))
+        });
         let mut asked = FuturesUnordered::from_iter(asked);
         asked.push(Box::pin(self.settled(&origins)));
         let (deadline, mut settled) = (Instant::now() + ALL_TIMEOUT, Vec::new());
