@@ -227,7 +227,7 @@ pub struct ShardPlace {
     pub applied: Option<u64>,
 }
 
-/// How long a request waits for a leader that answers nothing at all before it fails.
+/// How long a request waits for a leader that answers nothing at all before it fails. Slow links between regions lengthen it.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One result for each request, in order.

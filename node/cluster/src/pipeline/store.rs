@@ -137,11 +137,16 @@ impl Backend for Store {
     fn turn(&self, slot: Slot, is_contended: bool) -> BoxFuture<'static, Option<Turn>> {
         let store = self.clone();
         Box::pin(async move {
-            let leader = store.route.leader(store.host.agreed()?.slots.shard(slot))?;
+            let shard = store.host.agreed()?.slots.shard(slot);
+            let leader = store.route.leader(shard)?;
             if leader == store.host.options.node {
                 Some(store.propose.turns.take(slot).await)
             } else if is_contended {
-                borrow_turn(&store.host.peers, leader, store.host.env.random.next_u64(), slot).await
+                tokio::select! {
+                    biased;
+                    turn = borrow_turn(&store.host.peers, leader, store.host.env.random.next_u64(), slot) => turn,
+                    () = store.route.until_replaced(shard, leader) => None,
+                }
             } else {
                 None
             }

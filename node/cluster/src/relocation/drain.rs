@@ -7,7 +7,11 @@
 //! anew, and finds the sessions that are left.
 
 use crate::{
-    backend::moving::pins_homes, host::Host, pipeline::propose::ShardLeader, routing::SessionRouter, shards::Shard,
+    backend::moving::pins_homes,
+    host::Host,
+    pipeline::propose::ShardLeader,
+    routing::{Deadline, SessionRouter},
+    shards::Shard,
 };
 use sojourn_consensus::shard::{WriteBatch, WriteError};
 use sojourn_core::{Command, Key, Op, Outcome, Refusal, RegionId, control::ControlState, region_drain::destination};
@@ -17,7 +21,6 @@ use std::{
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
-use tokio::time::Instant;
 
 /// How many sessions of a shard may be in transit at a time.
 const BATCH_SESSIONS_MAX: usize = 128;
@@ -73,7 +76,7 @@ impl RegionDrain {
             }
         }
         router.start_move_commits(held);
-        let deadline = Instant::now() + ARRIVE_MAX;
+        let deadline = Deadline::after(ARRIVE_MAX);
         for (to, key) in last {
             router.wait_for_arrival(held, to, &key, deadline).await?;
         }

@@ -3,7 +3,7 @@
 //! They move to the client's region if it has one of them, so data follows its user. A key that is being written cannot move, so the
 //! others move to it: a shared index stays where it is.
 
-use super::{ARRIVE_TIMEOUT, ForwardScope, SessionRouter, not_proposed, waits::WaitReason};
+use super::{ARRIVE_TIMEOUT, Deadline, ForwardScope, SessionRouter, not_proposed, waits::WaitReason};
 use crate::{backend::only, shards::Shard};
 use futures::future::try_join_all;
 use sojourn_consensus::shard::WriteError;
@@ -53,7 +53,7 @@ impl SessionRouter {
             let away =
                 Vec::from_iter(primaries.iter().filter(|(_, at)| **at != to).map(|(key, at)| (key.clone(), *at)));
             let Some((_, region)) = away.first() else { return Ok(Ok(to)) };
-            if began.elapsed() >= COLOCATE_WITHIN {
+            if began.elapsed() >= self.scale(COLOCATE_WITHIN) {
                 return Ok(Err(Refusal::InUse { region: *region }));
             }
             self.waits.count(WaitReason::Move);
@@ -136,7 +136,7 @@ impl SessionRouter {
         if to == self.here {
             self.wait_locally(held, key, ARRIVE_TIMEOUT / 2).await;
         }
-        let region = self.wait_for_arrival(held, to, key, Instant::now() + ARRIVE_TIMEOUT).await?;
+        let region = self.wait_for_arrival(held, to, key, Deadline::after(ARRIVE_TIMEOUT)).await?;
         // The local replica may still show the old primary.
         held.updated_staleness()
             .filter(|_| region != self.here)

@@ -4,13 +4,13 @@
 //! Nobody orders them meanwhile. Requests for them wait until the new region says that it orders them. Before that it
 //! may not even know them, and a write there would create another session.
 
-use super::{SessionRouter, view::is_partial};
+use super::{Deadline, SessionRouter, view::is_partial};
 use crate::shards::Shard;
 use parking_lot::Mutex;
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{Answer, Key, Life, Projection, RegionId, State};
 use std::{collections::BTreeMap, time::Duration};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 /// How many arrivals are remembered. With more, all are forgotten, and each session has to be asked for once more.
 const ARRIVALS_MAX: usize = 65_536;
@@ -65,8 +65,8 @@ impl SessionRouter {
     /// Waits up to `time` for a key that is moving to this region. Asking its old primary would take a round trip each time.
     pub(super) async fn wait_locally(&self, held: &Shard, key: &Key, time: Duration) {
         let has_arrived = |state: &State| state.record(key).is_some_and(|record| state.orders(key, &record));
-        let deadline = Instant::now() + time;
-        while !held.group.machine().audit(has_arrived) && Instant::now() < deadline {
+        let deadline = Deadline::after(time);
+        while !held.group.machine().audit(has_arrived) && !self.has_passed(deadline) {
             sleep(ASK_PAUSE).await;
         }
     }
@@ -81,7 +81,7 @@ impl SessionRouter {
         held: &Shard,
         mut home: RegionId,
         key: &Key,
-        deadline: Instant,
+        deadline: Deadline,
     ) -> Result<RegionId, WriteError> {
         loop {
             let travelled = held.group.machine().record(key).map_or(0, |record| record.version.home_epoch);
@@ -94,7 +94,7 @@ impl SessionRouter {
                 HomeClaim::Of(other) => home = other,
                 HomeClaim::Nothing => {}
             }
-            if Instant::now() >= deadline {
+            if self.has_passed(deadline) {
                 return Err(WriteError::HomeAway(home));
             }
             sleep(ASK_PAUSE).await;

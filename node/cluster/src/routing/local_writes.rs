@@ -2,7 +2,7 @@
 //! confirm what they have to.
 
 use super::{
-    LeaderView, SessionRouter,
+    Deadline, LeaderView, SessionRouter,
     confirmations::{self, Awaited},
     key_leases::consistency,
     lookups::concurrently,
@@ -26,7 +26,7 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 /// How long a write tries to reserve its keys: long enough to outlast the lease of an unreachable region.
 const RESERVE_TIMEOUT: Duration = Duration::from_millis(3_500);
@@ -231,7 +231,7 @@ async fn clear_and_write(
     router.waits.count(WaitReason::Reservation);
     let waiting = Waiting(&router.shard_leases(held).table, obstacles.iter().map(|(key, _)| key.clone()).collect());
     waiting.1.iter().for_each(|key| waiting.0.lock().set_waiting(key, true));
-    let (deadline, mut found) = (Instant::now() + RESERVE_TIMEOUT, BTreeMap::new());
+    let (deadline, mut found) = (Deadline::after(RESERVE_TIMEOUT), BTreeMap::new());
     let primary_of = |command: &Command, found: &BTreeMap<Key, RegionId>| {
         command.keys().into_iter().find_map(|key| found.get(key).copied())
     };
@@ -253,7 +253,7 @@ async fn clear_and_write(
                 drop(waiting);
                 break applied.await?;
             }
-            Attempt::Blocked(_) if Instant::now() >= deadline => return Err(failure.unwrap_or(WriteError::NotLeader)),
+            Attempt::Blocked(_) if router.has_passed(deadline) => return Err(failure.unwrap_or(WriteError::NotLeader)),
             Attempt::Blocked(obstacles) => obstacles,
         };
         sleep(RETRY_PAUSE).await;

@@ -1,6 +1,6 @@
 //! Finds the primary of a key that is unknown here, and decides when it counts as missing. `rounds` collects the answers.
 
-use super::{ARRIVE_TIMEOUT, LeaderView, SessionRouter, not_proposed, view::is_partial, waits::WaitReason};
+use super::{ARRIVE_TIMEOUT, Deadline, LeaderView, SessionRouter, not_proposed, view::is_partial, waits::WaitReason};
 use crate::{
     backend::{
         Unavailable,
@@ -20,7 +20,7 @@ use sojourn_core::{
     request_routing::{Findings, Location, WriteStep, plan_write},
 };
 use std::{collections::BTreeMap, time::Duration};
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 /// How many lookups of one batch are in flight.
 const CONCURRENT_MAX: usize = 256;
@@ -132,7 +132,7 @@ impl SessionRouter {
         if let (None, Some(home)) = (silent, sent_to) {
             // A region knows the session but does not order it: the session is moving to a region that has not
             // received it yet.
-            let region = self.wait_for_arrival(held, home, key, Instant::now() + ARRIVE_TIMEOUT).await?;
+            let region = self.wait_for_arrival(held, home, key, Deadline::after(ARRIVE_TIMEOUT)).await?;
             if region == self.here {
                 return at(region, Answer::Elsewhere(region));
             }

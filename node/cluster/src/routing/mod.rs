@@ -5,6 +5,7 @@
 
 mod colocation;
 mod confirmations;
+mod deadline;
 mod extensions;
 mod failbacks;
 pub(crate) mod follow_user;
@@ -24,6 +25,7 @@ pub mod waits;
 pub(crate) mod writes;
 
 pub use crate::rpc::region_client::Asked;
+pub(crate) use deadline::Deadline;
 pub use remote_regions::RemoteRegions;
 pub(crate) use view::LeaderView;
 

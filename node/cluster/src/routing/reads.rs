@@ -1,6 +1,8 @@
 //! Executes the planner's steps for reads.
 
-use super::{LeaderView, REQUEST_DEADLINE, key_leases::take_lease, lookups::token_of, not_proposed, waits::WaitReason};
+use super::{
+    Deadline, LeaderView, REQUEST_DEADLINE, key_leases::take_lease, lookups::token_of, not_proposed, waits::WaitReason,
+};
 use crate::{backend::Unavailable, shards::staleness::Staleness};
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{
@@ -92,7 +94,7 @@ type Progress = std::ops::ControlFlow<Answer, ReadStep>;
 
 impl Read<'_> {
     async fn run(self, query: &Query, mut step: ReadStep) -> Result<AnswerSource, WriteError> {
-        let (LeaderView { router, held, .. }, deadline) = (self.view, Instant::now() + REQUEST_DEADLINE);
+        let (LeaderView { router, held, .. }, deadline) = (self.view, Deadline::after(REQUEST_DEADLINE));
         loop {
             let progress = match step {
                 ReadStep::Serve => return Ok(HERE),
@@ -116,7 +118,7 @@ impl Read<'_> {
             step = match progress {
                 Progress::Continue(next) => next,
                 Progress::Break(Answer::Elsewhere(home) | Answer::EndedElsewhere(home))
-                    if Instant::now() < deadline =>
+                    if !router.has_passed(deadline) =>
                 {
                     ReadStep::AwaitArrival(home)
                 }
@@ -225,7 +227,7 @@ impl Read<'_> {
         Ok(answer)
     }
 
-    async fn after_arrival(&self, home: RegionId, deadline: Instant) -> Result<Progress, WriteError> {
+    async fn after_arrival(&self, home: RegionId, deadline: Deadline) -> Result<Progress, WriteError> {
         let LeaderView { router, held, .. } = self.view;
         let region = router.wait_for_arrival(held, home, self.key, deadline).await?;
         if region == router.here {

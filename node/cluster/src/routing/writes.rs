@@ -1,7 +1,8 @@
 //! Executes the planner's steps for writes.
 
 use super::{
-    LeaderView, REQUEST_DEADLINE, SessionRouter, colocation::Moved, forwarding::forward, local_writes, lookups::look_up,
+    Deadline, LeaderView, REQUEST_DEADLINE, SessionRouter, colocation::Moved, forwarding::forward, local_writes,
+    lookups::look_up,
 };
 use crate::{rpc::request_age::RequestAge, shards::Shard};
 use sojourn_consensus::shard::{WriteBatch, WriteError};
@@ -21,6 +22,7 @@ pub(crate) struct Writes<'a> {
     held: &'a Arc<Shard>,
     age: &'a RequestAge,
     began: Instant,
+    deadline: Deadline,
     commands: Vec<Command>,
     /// The latest outcome of each command.
     outcomes: Vec<Option<Outcome>>,
@@ -37,7 +39,8 @@ impl<'a> Writes<'a> {
         commands: Vec<Command>,
     ) -> Self {
         let (outcomes, findings) = (vec![None; commands.len()], Findings::default());
-        Self { router, held, age, began: Instant::now(), commands, outcomes, next: 0, findings }
+        let (began, deadline) = (Instant::now(), Deadline::after(REQUEST_DEADLINE));
+        Self { router, held, age, began, deadline, commands, outcomes, next: 0, findings }
     }
 
     /// Continues after a first attempt with these outcomes.
@@ -82,7 +85,7 @@ impl<'a> Writes<'a> {
             WriteStep::Move(primaries) => Box::pin(self.colocate(primaries)).await?,
             WriteStep::Reclaim(from) => Box::pin(self.reclaim(from)).await?,
             WriteStep::AwaitArrival(key, home) => {
-                let region = self.router.wait_for_arrival(self.held, home, &key, self.began + REQUEST_DEADLINE).await?;
+                let region = self.router.wait_for_arrival(self.held, home, &key, self.deadline).await?;
                 self.findings.locations.insert(key, Location::At(region));
             }
             WriteStep::AwaitPrimary(home) => return Err(WriteError::NotActing(home).into()),
@@ -135,7 +138,7 @@ impl<'a> Writes<'a> {
 
     /// Learns from a region that has turned the next command away.
     async fn follow(&mut self, refusal: Refusal) -> Result<(), Failure> {
-        let (router, held, deadline) = (self.router, self.held, self.began + REQUEST_DEADLINE);
+        let (router, held, deadline) = (self.router, self.held, self.deadline);
         let (view, command) = (LeaderView::new(router, held)?, &self.commands[self.next]);
         let (key, policy) = (&command.key, view.policy(&command.key));
         let is_repeated = std::mem::replace(&mut self.findings.was_redirected, true);
@@ -143,7 +146,7 @@ impl<'a> Writes<'a> {
             sleep(REDIRECT_PAUSE).await;
         }
         let region = match refusal {
-            Refusal::Elsewhere { home } | Refusal::Fenced { home, .. } if Instant::now() >= deadline => {
+            Refusal::Elsewhere { home } | Refusal::Fenced { home, .. } if router.has_passed(deadline) => {
                 return Err(WriteError::HomeAway(home).into());
             }
             // It does not say which key it means.
@@ -168,7 +171,7 @@ impl<'a> Writes<'a> {
                 }
             }
             Refusal::Fenced { home, .. } => router.target(held, home, key)?,
-            Refusal::InUse { region } if Instant::now() < deadline => region,
+            Refusal::InUse { region } if !router.has_passed(deadline) => region,
             refusal => {
                 self.end(Outcome::Refused(refusal));
                 return Ok(());
@@ -188,7 +191,7 @@ impl<'a> Writes<'a> {
         let region = match buried[..] {
             [Outcome::Done] => region,
             [Outcome::Refused(Refusal::Elsewhere { home })] => {
-                self.router.wait_for_arrival(self.held, home, &key, self.began + REQUEST_DEADLINE).await?
+                self.router.wait_for_arrival(self.held, home, &key, self.deadline).await?
             }
             [Outcome::Refused(Refusal::SlotMoved { .. })] => return Err(WriteError::NotLeader),
             _ => return Err(WriteError::NotActing(region)),

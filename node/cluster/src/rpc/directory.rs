@@ -165,6 +165,11 @@ impl RegionDirectory {
         *self.round_trip.lock()
     }
 
+    /// See [`SlowLinks`](sojourn_consensus::peers::SlowLinks).
+    pub(crate) fn scale(&self, timeout: Duration) -> Duration {
+        self.roster.slow_links.scale(timeout)
+    }
+
     pub(crate) fn note_round_trip(&self, round_trip: Duration) {
         *self.round_trip.lock() = round_trip;
     }

@@ -66,20 +66,20 @@ impl Peers {
         timeout: Duration,
     ) -> impl Future<Output = Result<A::Value, RpcError>> + Send + use<Q, A> {
         match Q::encode(version, request) {
-            Ok(body) => Either::Left(self.send(version, call, to, &body, timeout)),
+            Ok(body) => Either::Left(self.send(version, call, to, &body, move || timeout)),
             Err(error) => Either::Right(ready(Err(RpcError::Encode(error)))),
         }
     }
 
-    pub(super) fn send<Q, A: Encoding>(
+    pub(super) fn send<Q, A: Encoding, T: Fn() -> Duration + Send>(
         &self,
         version: u8,
         call: Call<Q, A>,
         to: NodeId,
         body: &[u8],
-        timeout: Duration,
-    ) -> impl Future<Output = Result<A::Value, RpcError>> + Send + use<Q, A> {
-        let response = self.transport(version, call).call(to, call.lane, call.number, &[body], timeout);
+        timeout: T,
+    ) -> impl Future<Output = Result<A::Value, RpcError>> + Send + use<Q, A, T> {
+        let response = self.transport(version, call).call_within(to, call.lane, call.number, &[body], timeout);
         response.map(move |bytes| A::decode(version, bytes?).map_err(RpcError::Decode))
     }
 

@@ -112,14 +112,15 @@ impl RegionClient {
         let mut has_answered = false;
         'rounds: loop {
             for node in self.directory.nodes_for(region, slot) {
-                let left = (began + ASK_TIMEOUT).saturating_duration_since(Instant::now()).min(TRY_TIMEOUT);
-                if left.is_zero() || !age.may_be_sent() {
+                let (used, scale) = (began.elapsed(), |timeout| self.directory.scale(timeout));
+                let left = || scale(ASK_TIMEOUT).saturating_sub(used).min(scale(TRY_TIMEOUT));
+                if left().is_zero() || !age.may_be_sent() {
                     break 'rounds;
                 }
                 let writing = time_to_write(body.len());
                 let answer = tokio::select! {
                     biased;
-                    answer = self.peers.send(version, call, node, body, left + writing) => answer,
+                    answer = self.peers.send(version, call, node, body, || left() + writing) => answer,
                     () = self.directory.silent_nodes.until_silent(node), if writing.is_zero() => continue,
                 };
                 // A node of an earlier build refuses what it does not know, which is an answer, too.

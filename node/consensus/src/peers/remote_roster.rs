@@ -3,6 +3,7 @@
 //! Between regions, a node is addressed by a number that includes its region. So the same [`super::Rpc`] works within
 //! a region and between regions, only over another [`super::Network`].
 
+use super::SlowLinks;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sojourn_core::{NodeId, RegionId};
@@ -31,6 +32,8 @@ pub struct RemoteRoster {
     traffic: Mutex<BTreeMap<RegionId, Traffic>>,
     /// The nodes that are reached through others, see [`super::detours`].
     detours: Mutex<BTreeMap<NodeId, NodeId>>,
+    /// What the probes of [`super::detours`] have measured.
+    pub slow_links: SlowLinks,
 }
 
 /// Bytes exchanged between this node and the nodes of one region.

@@ -187,6 +187,18 @@ impl Rpc {
         parts: &[&[u8]],
         timeout: Duration,
     ) -> impl Future<Output = Result<Bytes, CallError>> + Send + use<> {
+        self.call_within(to, lane, service, parts, move || timeout)
+    }
+
+    /// As [`Rpc::call`], with a timeout that may grow during the call.
+    pub fn call_within<T: Fn() -> Duration + Send>(
+        &self,
+        to: NodeId,
+        lane: Lane,
+        service: u8,
+        parts: &[&[u8]],
+        timeout: T,
+    ) -> impl Future<Output = Result<Bytes, CallError>> + Send + use<T> {
         let within = self.within_region(to);
         let (rpc, to) = within.as_ref().map_or((self, to), |(rpc, node)| (rpc, *node));
         let (call, mut answered) = rpc.inner.calls.begin(to, lane);
@@ -201,11 +213,17 @@ impl Rpc {
         }
         let guard = CallGuard { inner: Arc::downgrade(&rpc.inner), call };
         async move {
+            let mut silence = Duration::ZERO;
             let result = loop {
-                let result = tokio::time::timeout(timeout, &mut answered).await;
-                if result.is_ok() || !guard.inner.upgrade().is_some_and(|inner| inner.calls.has_advanced(call)) {
-                    break result;
-                }
+                let limit = timeout();
+                let result = tokio::time::timeout(limit.saturating_sub(silence), &mut answered).await;
+                silence = match result {
+                    Err(_) if guard.inner.upgrade().is_some_and(|inner| inner.calls.has_advanced(call)) => {
+                        Duration::ZERO
+                    }
+                    Err(_) if timeout() > limit => limit,
+                    result => break result,
+                };
             };
             drop(guard);
             match result {

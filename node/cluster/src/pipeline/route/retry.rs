@@ -9,7 +9,7 @@ use sojourn_consensus::{
     shard::WriteError,
     trace::{Reason, waiting},
 };
-use sojourn_core::ShardId;
+use sojourn_core::{NodeId, ShardId};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -17,6 +17,13 @@ use tokio::time::{Instant, sleep, timeout};
 const LEADER_CHECK_EVERY: Duration = Duration::from_millis(100);
 
 impl ShardRouter {
+    /// Completes when another node is known to lead the shard.
+    pub async fn until_replaced(&self, shard: ShardId, leader: NodeId) {
+        while self.leader(shard).is_none_or(|now| now == leader) {
+            sleep(LEADER_CHECK_EVERY).await;
+        }
+    }
+
     /// Tries the shard's leader, whichever node that is, until it answers. Gives up when no leader has answered
     /// anything for [`REQUEST_TIMEOUT`], neither this request nor an earlier one, when attempts that timed out have taken as
     /// long, or when a write is too old.
@@ -33,12 +40,14 @@ impl ShardRouter {
         let began = Instant::now();
         let mut doubt = false;
         // Each attempt queues behind newer requests, whose answers would extend the wait for ever.
-        let mut unspent = REQUEST_TIMEOUT;
+        let mut spent = Duration::ZERO;
+        // The leader may be waiting for other regions.
+        let scale = |timeout| self.host.router.get().map_or(timeout, |router| router.scale(timeout));
         let is_failing_back = || self.host.router.get().is_some_and(|router| router.is_failing_back());
         loop {
             let number = pace.ask();
-            let left =
-                || (pace.last_answer_at(number, began) + REQUEST_TIMEOUT).saturating_duration_since(Instant::now());
+            let silence = || pace.last_answer_at(number, began).elapsed();
+            let left = || scale(REQUEST_TIMEOUT).saturating_sub(silence());
             let leader = waiting(Reason::Leader, self.find_leader(shard)).await;
             let no_leader = Unavailable::NoLeader { shard: shard.0, retry_after_ms: RETRY_AFTER_MS };
             if age.is_some_and(|age| !age.may_be_sent()) {
@@ -47,34 +56,35 @@ impl ShardRouter {
             let tried = match leader {
                 None => Err(WriteError::NotLeader),
                 Some(lead) => {
-                    let patience = if lead.node == self.host.options.node { left() } else { left().min(TRY_TIMEOUT) };
-                    let patience = patience.min(unspent);
+                    let attempt_max = if lead.node == self.host.options.node { REQUEST_TIMEOUT } else { TRY_TIMEOUT };
+                    let used = silence().max(spent);
+                    let patience = || scale(REQUEST_TIMEOUT).saturating_sub(used).min(scale(attempt_max));
                     let silent = async {
                         let sent = Instant::now();
                         // Most requests end before this, and need one timer only.
-                        sleep(LEADER_CHECK_EVERY.min(patience)).await;
-                        while Box::pin(timeout(LEADER_CHECK_EVERY, pace.until_silent(number, sent, patience + grace)))
+                        sleep(LEADER_CHECK_EVERY.min(REQUEST_TIMEOUT.saturating_sub(used))).await;
+                        while Box::pin(timeout(LEADER_CHECK_EVERY, pace.until_silent(number, sent, patience() + grace)))
                             .await
                             .is_err()
                         {
                             let is_replaced = |now: KnownLeader| now.term > lead.term && now.node != lead.node;
                             if lead.node != self.host.options.node && self.own_lead(shard).is_some_and(is_replaced) {
-                                return sent.elapsed().min(patience);
+                                return sent.elapsed().min(patience());
                             }
                         }
                         // The leader may be holding the request back.
                         if is_failing_back() {
                             sleep(left()).await;
                         }
-                        patience
+                        sent.elapsed().min(patience())
                     };
                     tokio::select! {
                         biased;
                         tried = once(lead) => tried,
                         waited = silent => {
                             self.leaders.refute(shard, lead);
-                            unspent -= waited;
-                            if unspent.is_zero() {
+                            spent += waited;
+                            if spent >= scale(REQUEST_TIMEOUT) {
                                 return Err(no_leader);
                             }
                             doubt = true;

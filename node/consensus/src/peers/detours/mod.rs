@@ -276,9 +276,11 @@ impl Inner {
                 self.tell(from, way, &Message::Answer { sent_ms, received });
             }
             Some(Message::Answer { sent_ms, received }) => {
-                peer.inspect(|peer| {
-                    peer.change(|route| route.hear(way, received, (sent_ms, self.env.clock.boot_ms())))
-                });
+                let (Some(peer), now_ms) = (peer, self.env.clock.boot_ms()) else { return };
+                peer.change(|route| route.hear(way, received, (sent_ms, now_ms)));
+                if let Some(region) = RemoteRoster::region_of(from).filter(|_| peer.route.lock().way == way) {
+                    self.roster.slow_links.note(region, Duration::from_millis(now_ms.saturating_sub(sent_ms)));
+                }
             }
             Some(Message::PassOn { to, frame }) if way == Way::Direct => {
                 self.post(to, lane, Message::Passed { from, frame }.to_frame());

@@ -111,7 +111,7 @@ impl<'a> Waiter<'a> {
         } else {
             WAIT_MAX
         };
-        if self.may_pass(&error) && self.began.elapsed() < wait_max {
+        if self.may_pass(&error) && self.began.elapsed() < self.directory.scale(wait_max) {
             sleep(CHECK_EVERY).await;
             return self.until_served().await;
         }
@@ -167,8 +167,8 @@ impl<'a> Waiter<'a> {
         let has_begun = self.route.host.world().is_some_and(|world| {
             world.regions.values().any(|home| home.handover().is_some()) || self.route.outages.are_settling(&world)
         });
-        let may_wait =
-            self.permit.is_some() && self.began.elapsed() < if has_begun { HANDOVER_WAIT_MAX } else { WAIT_MAX };
+        let wait_max = self.directory.scale(if has_begun { HANDOVER_WAIT_MAX } else { WAIT_MAX });
+        let may_wait = self.permit.is_some() && self.began.elapsed() < wait_max;
         if may_wait {
             sleep(CHECK_EVERY).await;
         }
