@@ -96,7 +96,9 @@ fn allowance(scenario: &Scenario, request: &Request, exposure: Exposure, outage:
         // A new leader recalls the key leases of its predecessor, also when leaders are rebalanced later.
         (Fault::NodeKilled | Fault::NodeFrozen, _) => {
             // Until its replicas are fresh, it also looks up new keys.
-            let round_trips = 2 + u32::from(request.operation == Operation::Login);
+            let lookup = u32::from(request.operation == Operation::Login);
+            // A request that the change interrupts starts over.
+            let round_trips = 2 + lookup + request.round_trips(scenario);
             Allowance { round_trips, wait: left_until(outage.start + ELECTION), error: false }
         }
         (_, Some(within)) => of_lost_region(scenario, request, exposure, (outage, within)),

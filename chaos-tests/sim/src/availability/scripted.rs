@@ -3,26 +3,33 @@
 use super::{
     connection::Connection,
     request::{Home, Operation},
+    scenario::Node,
     *,
 };
 use crate::runner::SimArgs;
 use clap::{Args, Command, FromArgMatches};
-use sojourn_core::policy::Consistency;
+use sojourn_cluster::backend::Backend;
+use sojourn_core::{RegionId, Slot, control::Phase, policy::Consistency};
 use sojourn_storage::env::tasks;
 
 /// Runs `script` from the start of a fault, in a cluster with default settings.
 async fn after(fault: Fault, script: impl AsyncFnOnce(&Arc<Run>)) {
-    let matches = SimArgs::augment_args(Command::new("sim")).get_matches_from(["sim", "--availability"]);
-    let plan = SimArgs::from_arg_matches(&matches).expect("valid arguments").plan(1, None, None);
-    tasks::simulate(plan.seed);
-    let mut rng = StdRng::seed_from_u64(plan.seed);
-    let scenario =
-        Scenario { consistency: Consistency::Strong, is_ack_geo: false, ..Scenario::draw(Some(fault), &mut rng) };
     let workload = async |run: &Arc<Run>| {
         run.until(run.scenario.fault_at).await;
         script(run).await;
     };
-    let report = play_with(&plan, scenario, rng, workload).await;
+    play_script(fault, |_| {}, workload).await;
+}
+
+async fn play_script(fault: Fault, configure: impl FnOnce(&mut Scenario), script: impl AsyncFnOnce(&Arc<Run>)) {
+    let matches = SimArgs::augment_args(Command::new("sim")).get_matches_from(["sim", "--availability"]);
+    let plan = SimArgs::from_arg_matches(&matches).expect("valid arguments").plan(1, None, None);
+    tasks::simulate(plan.seed);
+    let mut rng = StdRng::seed_from_u64(plan.seed);
+    let mut scenario =
+        Scenario { consistency: Consistency::Strong, is_ack_geo: false, ..Scenario::draw(Some(fault), &mut rng) };
+    configure(&mut scenario);
+    let report = play_with(&plan, scenario, rng, script).await;
     assert_eq!(report.violations.first().map(|violation| &violation.what), None);
 }
 
@@ -50,11 +57,12 @@ async fn only_the_first_lookup_holds_up_a_shared_connection() {
 #[tokio::test(start_paused = true)]
 async fn lookups_get_their_usual_time_once_a_flapping_region_is_failed_over() {
     after(Fault::Flapping, async |run| {
-        let shared = Connection::multiplexed(run, run.scenario.healthy_region());
+        let region = run.scenario.healthy_region();
+        let shared = Connection::multiplexed(run, region);
         let look_up = async |number: u64| {
             sleep(Duration::from_millis(30_000 + number * 100)).await;
             let sent = run.now();
-            let reply = shared.send(Operation::Lookup, Home::Anywhere, &format!("GET {number}")).await;
+            let reply = shared.send(Operation::Lookup, Home::In(region), &format!("GET {number}")).await;
             reply.is_none().then(|| run.now() - sent)
         };
         let failed_after = futures::future::join_all((0..380).map(look_up)).await;
@@ -62,4 +70,95 @@ async fn lookups_get_their_usual_time_once_a_flapping_region_is_failed_over() {
         assert!(earliest > Duration::from_millis(500), "{earliest:?}");
     })
     .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn commands_that_move_keys_succeed_over_slow_links() {
+    let script = async |run: &Arc<Run>| {
+        run.until(run.scenario.fault_at).await;
+        let rename = async |number: usize| {
+            let [client, source, target] = [0, 1, 2].map(|steps| Connection::new(run, (number + steps) % 3));
+            let [a, b] = ["a", "b"].map(|key| format!("{{{number}}}{key}"));
+            source.send(Operation::Create, Home::Anywhere, &format!("SET {a} 0")).await?;
+            target.send(Operation::Create, Home::Anywhere, &format!("SET {b} 1")).await?;
+            let sent = run.now();
+            client.send(Operation::Move, Home::Anywhere, &format!("RENAME {a} {b}")).await.map(|_| run.now() - sent)
+        };
+        let took = futures::future::join_all((0..9).map(rename)).await;
+        assert!(took.iter().all(Option::is_some), "{took:?}");
+    };
+    play_script(Fault::DelayJump, |scenario| scenario.is_ack_geo = true, script).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handover_wastes_no_round_trip() {
+    let script = async |run: &Arc<Run>| {
+        for (region, key) in [(0, "lost"), (1, "own")] {
+            Connection::new(run, region).send(Operation::Login, Home::In(region), &format!("SET {key} 1")).await;
+        }
+        run.until(run.scenario.fault_at).await;
+        let control =
+            run.cluster.running(Node { region: 1, machine: 0 }).and_then(|running| running.control).expect("eu is up");
+        let until = async |is_reached: fn(&Phase) -> bool| {
+            while !control.watch().borrow().as_ref().is_some_and(|world| is_reached(&world.regions[&RegionId(0)].phase))
+            {
+                sleep(Duration::from_millis(5)).await;
+            }
+            run.now()
+        };
+        let handover = async {
+            (
+                until(|phase| matches!(phase, Phase::CatchingUp { .. })).await,
+                until(|phase| matches!(phase, Phase::Open(_))).await,
+            )
+        };
+        let read = async {
+            sleep(Duration::from_secs(1)).await;
+            Connection::new(run, 1).send(Operation::Read, Home::In(0), "GET lost").await.expect("it waits");
+            run.now()
+        };
+        // A shard notices each step of the handover only if it is in use.
+        let traffic = async {
+            let connection = Connection::new(run, 1);
+            for _ in 0..100 {
+                connection.send(Operation::Write, Home::In(1), "SET own 1").await;
+                sleep(Duration::from_millis(50)).await;
+            }
+        };
+        let ((named, opened), served, ()) = futures::join!(handover, read, traffic);
+        let round_trips = [opened - named, served - opened].map(|took| took.div_duration_f64(2 * run.scenario.delay));
+        assert!(round_trips[0] < 4.0 && round_trips[1] < 1.9, "{round_trips:?}");
+    };
+    play_script(Fault::RegionKilled, |scenario| (scenario.victim.region, scenario.shards) = (0, 1), script).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_script_waits_for_its_turn_at_a_frozen_leader_only_until_the_election() {
+    let script = async |run: &Arc<Run>| {
+        run.until(run.scenario.fault_at + Duration::from_millis(10)).await;
+        let other = Node::all_in(run.scenario.victim.region).find(|node| *node != run.scenario.victim);
+        let pipeline = other.and_then(|node| run.cluster.running(node)).expect("it is up").node.pipeline();
+        let began = run.now();
+        futures::future::join_all((0..20).map(async |key| drop(pipeline.turn(Slot::of(&[key, key]), true).await)))
+            .await;
+        let waited = run.now() - began;
+        assert!((300..2_500).contains(&waited.as_millis()), "{waited:?}");
+    };
+    // Each node leads one shard.
+    play_script(Fault::NodeFrozen, |scenario| scenario.shards = 3, script).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lock_does_not_wait_for_a_lost_region_that_has_used_it() {
+    let script = async |run: &Arc<Run>| {
+        let [lost, home, other] = [0, 1, 2].map(|steps| Connection::new(run, (run.scenario.victim.region + steps) % 3));
+        let send = |connection: &Connection, command| connection.send(Operation::Lock, Home::Anywhere, command);
+        send(&home, "SET lock 1 NX EX 60").await;
+        run.until(run.scenario.fault_at - Duration::from_secs(1)).await;
+        send(&lost, "DEL lock").await;
+        sleep(Duration::from_secs(15)).await;
+        let taken = timeout(Duration::from_millis(900), send(&other, "SET lock 1 NX EX 60")).await;
+        assert_eq!(taken, Ok(Some(vec!["OK".to_owned()])));
+    };
+    play_script(Fault::RegionKilled, |_| {}, script).await;
 }
