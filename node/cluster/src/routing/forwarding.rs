@@ -3,7 +3,10 @@
 //! A region that forwards a logout could itself take over. So it waits for its own replica, which saves the primary a round trip.
 
 use super::{LeaderView, confirmations::each_affected, not_proposed, waits::WaitReason};
-use crate::{rpc::request_age::RequestAge, shards::geo_acks::WAIT_MAX};
+use crate::{
+    rpc::request_age::RequestAge,
+    shards::geo_acks::{WAIT_MAX, while_leading},
+};
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{Bug, Command, Key, Op, Outcome, RegionId, Token, request_routing::may_log_out};
 use std::{collections::BTreeSet, pin::pin};
@@ -40,7 +43,7 @@ pub(super) async fn forward(
     let deadline = Instant::now() + WAIT_MAX;
     for (probe, version) in probes.iter().zip(versions) {
         if applied.contains(&probe.key) {
-            until_replicated(view, &probe.key, version, deadline).await?;
+            while_leading(|| held.leads(), until_replicated(view, &probe.key, version, deadline)).await?;
         }
     }
     Ok(outcomes)

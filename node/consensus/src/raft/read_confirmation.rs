@@ -149,7 +149,12 @@ impl<M: Machine> RunningGroup<M> {
                     true => confirmed += 1,
                     false => asked.extend(waiting.next().map(|node| self.ask_vote(node, &question))),
                 },
-                () = &mut hedge, if waiting.len() > 0 => {
+                () = &mut hedge, if !asked.is_empty() => {
+                    // A deposed leader must not wait for a frozen replica.
+                    if !self.votes_for(lead.vote.leader_id()) {
+                        return false;
+                    }
+                    hedge.as_mut().reset(Instant::now() + HEDGE_DELAY);
                     asked.extend(waiting.by_ref().map(|node| self.ask_vote(node, &question)));
                 }
                 else => return false,

@@ -2,6 +2,7 @@
 
 use super::{ShardRouter, leader_cache::KnownLeader};
 use crate::{
+    backend::RETRY_PAUSE,
     controller::{Controller, Next, Schedule, StepResult},
     rpc::{Call, encoding::Encoding, local},
 };
@@ -12,6 +13,7 @@ use futures::{
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{NodeId, ShardId, placement::GroupName};
 use std::{sync::Arc, time::Duration};
+use tokio::time::timeout;
 
 /// How long a node may take to say who leads a shard.
 const ASK_TIMEOUT: Duration = Duration::from_millis(500);
@@ -74,12 +76,13 @@ impl ShardRouter {
         let mut answers: FuturesUnordered<_> =
             asked.map(|holder| self.host.peers.call(local::LEADER, *holder, &shard, ASK_TIMEOUT)).collect();
         // The first answer is enough that names a leader which has not denied being one.
-        while let Some(answer) = answers.next().await {
-            if let Ok(Some((term, node))) = answer {
+        while !answers.is_empty() {
+            if let Ok(Some(Ok(Some((term, node))))) = timeout(RETRY_PAUSE, answers.next()).await {
                 self.leaders.hear(shard, KnownLeader { term, node });
-                if let Some(lead) = self.lead(shard) {
-                    return Some(lead);
-                }
+            }
+            // This node's own replica may learn of it long before a frozen node's call times out.
+            if let Some(lead) = self.lead(shard) {
+                return Some(lead);
             }
         }
         let own = self.own_lead(shard)?;
