@@ -141,7 +141,7 @@ pub async fn until_written<T, F: Future<Output = Result<Attempt<T>, Error>>>(
     attempt: impl FnMut() -> F,
 ) -> Result<T, Error> {
     let place = match key {
-        Some(key) => Some(server.queues.join(&*server.backend, key.slot()).await),
+        Some(key) => Some(server.queues.join(&*server.backend, key).await),
         None => None,
     };
     drafting::until_written(place, attempt).await?.ok_or(too_busy)

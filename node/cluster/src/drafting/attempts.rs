@@ -3,9 +3,12 @@
 //! If several did so at once, they would only make each other start again. So at each node one at a time works on a session, and where
 //! nodes meet, the shard's leader has them [take turns](crate::pipeline::propose::turns). Nobody else waits for that: other writes go on.
 
-use crate::backend::{Backend, turn::Turn};
+use crate::{
+    backend::{Backend, turn::Turn},
+    shards::geo_acks::RequiredAcks,
+};
 use sojourn_consensus::trace::{Reason, waiting};
-use sojourn_core::Slot;
+use sojourn_core::{Key, Slot};
 use std::time::Duration;
 use tokio::{
     sync::{Mutex, MutexGuard},
@@ -67,10 +70,12 @@ impl Default for Queues {
 }
 
 impl Queues {
-    /// Waits until nobody else at this node works on a session of the slot.
-    pub async fn join<'a>(&'a self, backend: &'a dyn Backend, slot: Slot) -> Place<'a> {
+    /// Waits until nobody else at this node works on a session of the key's slot.
+    pub async fn join<'a>(&'a self, backend: &'a dyn Backend, key: &Key) -> Place<'a> {
+        let slot = key.slot();
+        let needs_turn = RequiredAcks::by(&backend.region(), std::slice::from_ref(key)).is_some();
         let queue = &self.0[usize::from(slot.number()) % QUEUES];
-        Place { backend, slot, in_vain_at: waiting(Reason::Turn, queue.lock()).await, turn: None }
+        Place { backend, slot, needs_turn, in_vain_at: waiting(Reason::Turn, queue.lock()).await, turn: None }
     }
 }
 
@@ -78,6 +83,8 @@ impl Queues {
 pub struct Place<'a> {
     backend: &'a dyn Backend,
     slot: Slot,
+    /// With `ack = geo`, losing a race costs a round trip to another region, far more than asking for a turn.
+    needs_turn: bool,
     in_vain_at: MutexGuard<'a, Option<Instant>>,
     /// The turn among the nodes.
     turn: Option<Turn>,
@@ -89,7 +96,7 @@ impl Place<'_> {
             let is_contended = self.in_vain_at.is_some_and(|at| at.elapsed() < CONTENDED_TIME);
             // The next turn would wait for this one.
             drop(self.turn.take());
-            self.turn = self.backend.turn(self.slot, is_contended).await;
+            self.turn = self.backend.turn(self.slot, is_contended || self.needs_turn).await;
         }
     }
 }

@@ -21,7 +21,11 @@ use crate::{
 use parking_lot::Mutex;
 use sojourn_core::{Answer, Command, Fields, Key, Kind, Op, Outcome, Projection, Query, Refusal, RegionId, View};
 use sojourn_proto::wire::encode;
-use std::{collections::BTreeSet, sync::Weak, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Weak},
+    time::Duration,
+};
 use tokio::time::timeout;
 
 /// Slower programs are left to their sender, which would soon send them again.
@@ -37,7 +41,8 @@ type Sessions = Vec<(Key, Option<Box<View>>)>;
 #[derive(Default)]
 pub(super) struct Programs {
     pub interpreter: Mutex<Option<Weak<dyn Interpreter>>>,
-    queues: Queues,
+    /// By sender, so that each region gets as many turns as the clients of one local node.
+    queues: Mutex<BTreeMap<RegionId, Arc<Queues>>>,
 }
 
 impl Pipeline {
@@ -75,7 +80,8 @@ impl Run<'_> {
         if migration_of(&store.region(), key).is_some() {
             return Ok(DEFERRED);
         }
-        let place = store.programs.queues.join(store, key.slot()).await;
+        let queues = store.programs.queues.lock().entry(self.caller).or_default().clone();
+        let place = queues.join(store, key).await;
         let outcome = until_written(Some(place), || self.attempt()).await?;
         Ok(outcome.unwrap_or(Outcome::Refused(Refusal::InUse { region: store.host.here() })))
     }
