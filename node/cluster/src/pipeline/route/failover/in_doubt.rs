@@ -5,7 +5,10 @@
 
 use super::waiter::Waiter;
 use crate::backend::Unavailable;
-use sojourn_core::{Answer, Key, Projection, Query, RegionId, Token, control::ControlState, key_leases::version_of};
+use sojourn_core::{
+    Answer, Command, Key, Op, Outcome, Projection, Query, RegionId, Token, Version, control::ControlState,
+    key_leases::version_of,
+};
 use std::sync::Arc;
 
 /// What this node knew before a write was first sent.
@@ -23,6 +26,28 @@ impl Baseline {
             (replica.map(|replica| replica.home), versions.reduce(Token::joined))
         };
         Self { world: waiter.route.host.world(), keys: waiter.keys.iter().map(known).collect() }
+    }
+
+    /// The lowest version that another region's key can have after these acknowledged writes. They may replicate only after the
+    /// connection's next write is sent, and must not be mistaken for that.
+    pub fn version_after<'a>(
+        &self,
+        waiter: &Waiter<'_>,
+        key: &Key,
+        writes: impl Iterator<Item = (&'a Command, &'a Outcome)>,
+    ) -> Option<Token> {
+        let (home, mut lowest) = self.keys[waiter.keys.iter().position(|other| *other == key)?];
+        let router = waiter.route.host.router.get()?;
+        // A local write may have been applied by an attempt before this baseline.
+        lowest.take_if(|_| home.is_none_or(|home| router.acting(home, key) == Some(router.here)));
+        for (command, outcome) in writes.filter(|(command, _)| command.key == *key && !command.op.may_span_keys()) {
+            if let Outcome::Written { incarnation, version, .. } = *outcome {
+                lowest = Some(Token { incarnation, version, ended: false });
+            } else if let Some(Token { version: Version { sequence, .. }, .. }) = &mut lowest {
+                *sequence += u64::from(makes_version(&command.op, outcome));
+            }
+        }
+        lowest
     }
 
     /// See the module's documentation.
@@ -51,6 +76,16 @@ impl Baseline {
         self.world = Some(now);
         Ok(true)
     }
+}
+
+/// Whether a write has certainly replaced or ended the version that it found.
+fn makes_version(op: &Op, outcome: &Outcome) -> bool {
+    matches!(
+        (op, outcome),
+        (Op::Set { .. }, Outcome::Done)
+            | (Op::HashSet { only_new: false, .. }, Outcome::Count(_))
+            | (Op::Increment { .. } | Op::HashIncrement { .. } | Op::Append { .. }, Outcome::Count(_))
+    )
 }
 
 /// Asks the primary itself, since a replica may lack what that has inherited.

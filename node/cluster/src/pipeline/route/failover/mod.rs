@@ -11,7 +11,7 @@ pub(super) use outages::Outages;
 use super::ShardRouter;
 use crate::{backend::Unavailable, routing::ForwardScope, rpc::request_age::RequestAge};
 use in_doubt::Baseline;
-use sojourn_core::{Answer, Command, Outcome, Projection, Query, ShardId, Token};
+use sojourn_core::{Answer, Command, Outcome, Projection, Query, ShardId};
 use waiter::Waiter;
 
 impl ShardRouter {
@@ -56,10 +56,10 @@ impl ShardRouter {
                 Err(error) => Box::pin(until_repeatable(&mut waiter, &mut baseline, error)).await?,
             }
         };
-        if let Some((command, &Outcome::Written { incarnation, version, .. })) = commands.last().zip(outcomes.last())
-            && !command.op.may_span_keys()
+        if let Some(Command { key, .. }) = commands.last()
+            && let Some(version) = baseline.version_after(&waiter, key, commands.iter().zip(&outcomes))
         {
-            waiter.connection.note_written(&command.key, Token { incarnation, version, ended: false });
+            waiter.connection.note_written(key, version);
         }
         Ok(outcomes)
     }
