@@ -83,6 +83,7 @@ impl SessionRouter {
         key: &Key,
         deadline: Deadline,
     ) -> Result<RegionId, WriteError> {
+        let mut has_asked_twice = false;
         loop {
             let travelled = held.group.machine().record(key).map_or(0, |record| record.version.home_epoch);
             let region = self.target(held, home, key)?;
@@ -90,6 +91,12 @@ impl SessionRouter {
                 HomeClaim::Mine => {
                     self.in_transit.note(key, travelled);
                     return Ok(region);
+                }
+                // The question has overtaken the commit. The old primary would only refer back, a round trip later.
+                HomeClaim::Of(other)
+                    if other != self.here && !has_asked_twice && is_arriving(held, key, (home, travelled)) =>
+                {
+                    has_asked_twice = true;
                 }
                 HomeClaim::Of(other) => home = other,
                 HomeClaim::Nothing => {}
@@ -116,6 +123,14 @@ impl SessionRouter {
             Ok(_) | Err(_) => HomeClaim::Nothing,
         }
     }
+}
+
+/// Whether the local replica shows a move to `home` that is in progress, or was committed after `home_epoch`.
+fn is_arriving(held: &Shard, key: &Key, (home, home_epoch): (RegionId, u32)) -> bool {
+    let record = held.group.machine().record(key);
+    record.is_some_and(|record| {
+        record.next_home() == home && (record.is_frozen() || record.version.home_epoch > home_epoch)
+    })
 }
 
 #[cfg(test)]
