@@ -541,8 +541,8 @@ operations! {
         is_contested: bool,
     } = Own, "rights", [NO_SESSION];
     /// Freezes a live session for a move to another home region: see `state::session_move`. Up to format 11, this was the
-    /// whole move. Answers `Written`, or `Nothing` if that is its home region already; [`Refusal::Busy`] while requests in
-    /// its slot may still be retried, because the remembered answers do not move with the session.
+    /// whole move. Answers `Written`, or `Nothing` if that is its home region already; [`Refusal::Busy`] while requests on
+    /// it may still be retried, because the remembered answers do not move with the session.
     Release {
         /// The new home region.
         to: RegionId,
@@ -566,6 +566,13 @@ operations! {
     /// Follows a forwarded delete whose sender makes it durable, by waiting for its own replica. Answers `Written` with the version
     /// to wait for; `Nothing` if there is no record, or one that [is brief](crate::Record::is_brief).
     LogoutVersion = Own, "get", [];
+    /// Lets the keys of a sender's ended requests move, although earlier ones are still open. Answers `Nothing`.
+    EndRequests {
+        /// The sender.
+        origin: u64,
+        /// The sequence numbers that it may still send, ascending. The last one stands for all higher ones too.
+        open: Vec<u64>,
+    } = Own, "rights", [];
     /// Gives a session the user that its value names, and ends it if that user's revocation covers it. Answers `Count`: 0 if the
     /// session has changed or ended, else 1.
     SetOwner {

@@ -113,6 +113,7 @@ wire_enum!(Op {
     @12 72 => Remember { outcome },
     @13 73 => LateTouch { timeout_ms, age_ms },
     @13 74 => Run { watched, keys, program },
+    @13 75 => EndRequests { origin, open },
     @13 90 => SetOwner { version, owner },
 });
 

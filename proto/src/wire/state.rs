@@ -5,13 +5,14 @@ use crate::{wire_enum, wire_struct};
 use sojourn_core::{
     duties::{CopiedUpTo, ShardReport},
     state::{
-        Answers, Arrival, Cleared, Departure, Lacking, Meanwhile, Meta, Moves, Remembered, Revocation, Right,
+        Answers, Arrival, Cleared, Departure, HeldKeys, Lacking, Meanwhile, Meta, Moves, Remembered, Revocation, Right,
         SenderAnswers, Tombs, Usage, UserRevocation,
     },
     tombstones::Collectable,
 };
 
-wire_struct!(Remembered { slot, given_ms, outcome });
+wire_struct!(Remembered { slot, given_ms, outcome, @13 holds });
+wire_enum!(HeldKeys { 0 => Slot, 1 => Hash[hash], 2 => None });
 wire_struct!(SenderAnswers { settled, heard_ms, answers });
 wire_struct!(Answers { origins, swept, clock_ms });
 wire_struct!(Departure { to, replace, rules, version, since, view, @4 meanwhile });

@@ -34,9 +34,9 @@ pub enum NotMoved {
     /// No such session lives.
     #[error("no session with this id exists: it was deleted, has expired, or never existed")]
     Gone,
-    /// A write in its slot may still be repeated, and only its present home region remembers the answer.
+    /// A write may still be repeated, and only its present home region remembers the answer.
     #[error(
-        "the session was not moved: a recent write in its slot may still be retried, and only the current home \
+        "the session was not moved: a recent write may still be retried, and only the current home \
          region can deduplicate it; try again later"
     )]
     Busy,

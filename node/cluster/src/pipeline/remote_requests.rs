@@ -49,7 +49,10 @@ impl RemoteRequests {
             Ok(WireResult(store.run_bulk(operation).await))
         });
         handlers.spawn(remote::SETTLED, &self.store.propose, |leader, origins| async move {
-            Ok(leader.settled(&origins).await)
+            Ok(leader.open_requests(&origins).await.iter().map(|open| open.settled()).collect())
+        });
+        handlers.spawn(remote::OPEN_REQUESTS, &self.store.propose, |leader, origins| async move {
+            Ok(leader.open_requests(&origins).await)
         });
     }
 

@@ -6,6 +6,7 @@ use crate::{
         bulk::{BulkOperation, BulkOutcome},
     },
     rpc::{
+        messages::requests::OpenRequests,
         region_client::{Asked, RegionClient},
         remote,
     },
@@ -56,9 +57,8 @@ pub trait RemoteRegions: Send + Sync + 'static {
         Box::pin(ready(Err(Unavailable::Loading)))
     }
 
-    /// Those of `origins` that belong to nodes of another region, each with the sequence number below which that node repeats no
-    /// request; empty if the region does not answer.
-    fn settled(&self, _region: RegionId, _origins: Vec<u64>) -> BoxFuture<'static, Vec<(u64, u64)>> {
+    /// The open requests of those `origins` that belong to nodes of another region; empty if the region does not answer.
+    fn open_requests(&self, _region: RegionId, _origins: Vec<u64>) -> BoxFuture<'static, Vec<OpenRequests>> {
         Box::pin(ready(Vec::new()))
     }
 
@@ -117,8 +117,12 @@ impl RemoteRegions for RegionClient {
         Box::pin(self.call(remote::BULK, region, operation).map(|done| done?.0))
     }
 
-    fn settled(&self, region: RegionId, origins: Vec<u64>) -> BoxFuture<'static, Vec<(u64, u64)>> {
-        Box::pin(self.call(remote::SETTLED, region, origins).map(Result::unwrap_or_default))
+    fn open_requests(&self, region: RegionId, origins: Vec<u64>) -> BoxFuture<'static, Vec<OpenRequests>> {
+        if self.peers.supports(remote::OPEN_REQUESTS) {
+            return Box::pin(self.call(remote::OPEN_REQUESTS, region, origins).map(Result::unwrap_or_default));
+        }
+        let settled = self.call(remote::SETTLED, region, origins);
+        Box::pin(async { settled.await.into_iter().flatten().map(OpenRequests::from_settled).collect() })
     }
 
     fn revocations(&self, region: RegionId, of: RevocationsOf) -> Asked<Vec<RevocationPage>> {

@@ -8,6 +8,7 @@ use super::{
         activity::NodeActivity,
         control,
         reports::{Erasure, ReplicaTrace},
+        requests::OpenRequests,
         status::NodeStatus,
     },
 };
@@ -63,6 +64,9 @@ pub const CATCH_UP: Call<Plain<(ShardId, PageRequest)>, Unversioned<FromLeader<C
 
 /// Which request origins are the called node's, each with the sequence number below which it retries nothing.
 pub const SETTLED: Call<Plain<Vec<u64>>, Plain<Vec<(u64, u64)>>> = Call::new(23).untagged();
+
+/// Replaces [`SETTLED`].
+pub const OPEN_REQUESTS: Call<Versioned<Vec<u64>>, Versioned<Vec<OpenRequests>>> = Call::new(91).since(13);
 
 /// A node's clocks.
 pub const CLOCKS: Call<Empty, Plain<Reading>> = Call::new(24).untagged();

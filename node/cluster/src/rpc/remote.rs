@@ -13,6 +13,7 @@ use super::{
             Tick,
         },
         reports::{ErasureProgress, RegionFormats, RegionTrace},
+        requests::OpenRequests,
         status::KeyMark,
     },
 };
@@ -60,6 +61,9 @@ pub const CATCH_UP: Call<Versioned<CatchUpRequest>, Unversioned<Compressed<Catch
 
 /// [`SETTLED`](super::local::SETTLED) for all nodes of the called region.
 pub const SETTLED: Call<Checked<Vec<u64>>, Versioned<Vec<(u64, u64)>>> = Call::new(46);
+
+/// Replaces [`SETTLED`].
+pub const OPEN_REQUESTS: Call<Versioned<Vec<u64>>, Versioned<Vec<OpenRequests>>> = Call::new(65).since(13);
 
 /// Reports on all shards of a region, once their logs have passed a timestamp.
 pub const SURVEY: Call<Checked<Stamp>, Compressed<Survey>> = Call::new(47).bulk();

@@ -89,6 +89,10 @@ impl ApplyContext<'_> {
             Op::Note { token } => self.note(key, token),
             Op::Remember { outcome } => Ok(*outcome),
             Op::LogoutVersion => Ok(self.logout_version(key)),
+            Op::EndRequests { origin, open } => {
+                self.state.answers.end_requests(origin, &open);
+                Ok(Outcome::Nothing)
+            }
             Op::AnnounceMove { pending } => Ok(self.announce_move(key, pending)),
             Op::CommitMove { pending } => Ok(self.commit_move(key, pending)),
             Op::Confine { as_of, residency } => Ok(self.confine(as_of, *residency)),

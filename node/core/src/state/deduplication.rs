@@ -7,7 +7,7 @@
 use super::{SlotAnswer, slot_numbers::SlotNumbers};
 use crate::{
     command::{Outcome, Refusal, Request},
-    ids::{Slot, Stamp},
+    ids::{Key, Slot, Stamp},
     query::View,
     session::Fields,
 };
@@ -59,6 +59,26 @@ pub struct Remembered {
     pub given_ms: u64,
     /// The answer.
     pub outcome: Outcome,
+    /// The keys that have to stay in this region, so that a retry finds the answer.
+    pub holds: HeldKeys,
+}
+
+/// See [`Remembered::holds`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum HeldKeys {
+    /// All of the answer's slot.
+    #[default]
+    Slot,
+    /// Those of the slot with this [hash](Key::hash).
+    Hash(u64),
+    /// None: the request has ended, but cannot be settled before an earlier one of its sender.
+    None,
+}
+
+impl Remembered {
+    fn holds(&self, key: &Key) -> bool {
+        self.slot == key.slot() && (self.holds == HeldKeys::Slot || self.holds == HeldKeys::Hash(key.hash()))
+    }
 }
 
 /// The remembered answers of one sender.
@@ -108,14 +128,14 @@ impl AnswerStore {
         Self { known, bytes, slots }
     }
 
-    /// Whether answers for sessions in the slot are remembered, so that their requests may be retried.
-    pub(super) fn may_be_asked(&self, slot: Slot) -> bool {
-        self.slots.get(slot) > 0
+    /// Whether a request that may concern this key may be retried.
+    pub(super) fn may_be_asked(&self, key: &Key) -> bool {
+        self.slots.get(key.slot()) > 0 && self.askers(key).next().is_some()
     }
 
-    /// The origins with remembered answers for sessions in the slot.
-    pub(super) fn askers(&self, slot: Slot) -> impl Iterator<Item = u64> {
-        let has = move |origin: &SenderAnswers| origin.answers.values().any(|answer| answer.slot == slot);
+    /// The origins of those requests.
+    pub(super) fn askers(&self, key: &Key) -> impl Iterator<Item = u64> {
+        let has = move |origin: &SenderAnswers| origin.answers.values().any(|answer| answer.holds(key));
         self.known.origins.iter().filter(move |(_, origin)| has(origin)).map(|(number, _)| *number)
     }
 
@@ -156,7 +176,7 @@ impl AnswerStore {
     /// Remembers an answer, also if it is a refusal: a request that was refused must not succeed later through a
     /// delayed copy. Requests that could not be decided because fields were not in memory, or not readable, are decided
     /// anew.
-    pub(super) fn remember(&mut self, request: Request, slot: Slot, outcome: &Outcome) {
+    pub(super) fn remember(&mut self, request: Request, slot: Slot, holds: HeldKeys, outcome: &Outcome) {
         let is_undecided =
             matches!(outcome, Outcome::Refused(Refusal::NotHere | Refusal::Unprepared | Refusal::UsedBefore { .. }));
         if request.origin == 0 || is_undecided {
@@ -166,7 +186,7 @@ impl AnswerStore {
         let origin = self.known.origins.entry(request.origin).or_default();
         origin.settled = origin.settled.max(request.settled);
         origin.heard_ms = given_ms;
-        let answer = Remembered { slot, given_ms, outcome: outcome.clone() };
+        let answer = Remembered { slot, given_ms, outcome: outcome.clone(), holds };
         self.bytes += bytes_of(&answer);
         *self.slots.get_mut(slot) += 1;
         if let Some(replaced) = origin.answers.insert(request.sequence, answer) {
@@ -177,7 +197,7 @@ impl AnswerStore {
     /// Removes and returns the answers for sessions in a slot, because the slot moves to another shard.
     pub(super) fn take_slot(&mut self, slot: Slot) -> Vec<SlotAnswer> {
         let mut taken = Vec::new();
-        if !self.may_be_asked(slot) {
+        if self.slots.get(slot) == 0 {
             return taken;
         }
         for (&number, origin) in &mut self.known.origins {
@@ -195,7 +215,7 @@ impl AnswerStore {
             let request = Request { origin, sequence, settled };
             // Requests that are settled on either shard are not retried.
             if let Recall::New = self.recall(request) {
-                self.remember(request, slot, &outcome);
+                self.remember(request, slot, HeldKeys::Slot, &outcome);
             }
         }
     }
@@ -210,6 +230,13 @@ impl AnswerStore {
     pub(super) fn settle(&mut self, origin: u64, settled: u64) {
         self.known.origins.entry(origin).or_default().heard_ms = self.known.clock_ms;
         self.recall(Request { origin, sequence: 0, settled });
+    }
+
+    /// See [`Op::EndRequests`](crate::Op::EndRequests).
+    pub(super) fn end_requests(&mut self, origin: u64, open: &[u64]) {
+        let Some((sender, last)) = self.known.origins.get_mut(&origin).zip(open.last()) else { return };
+        let ended = sender.answers.range_mut(..last).filter(|(sequence, _)| open.binary_search(sequence).is_err());
+        ended.for_each(|(_, answer)| answer.holds = HeldKeys::None);
     }
 
     /// Advances the clock from one stamp to the next.

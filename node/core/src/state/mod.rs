@@ -61,7 +61,7 @@ pub use cold_fields::ColdSession;
 pub use conflict_log::{CONFLICT_MS, Conflict, JOURNAL, Side, journaled_namespace};
 pub use cross_shard_rename::{Arrival, Departure, Meanwhile, Moves};
 pub use deduplication::{
-    ANSWER_LEAP_MS_MAX, ANSWER_MS_MAX, Answers, ON_THE_WAY_MS_MAX, REPEATED_MS_MAX, Remembered, SenderAnswers,
+    ANSWER_LEAP_MS_MAX, ANSWER_MS_MAX, Answers, HeldKeys, ON_THE_WAY_MS_MAX, REPEATED_MS_MAX, Remembered, SenderAnswers,
 };
 pub use dirty_records::{Change, Changes};
 pub use edits::Edited;
@@ -298,10 +298,13 @@ impl State {
         // A program whose keys have changed runs again under the same request id.
         let is_program =
             matches!(&op, Op::Exec { steps, .. } if matches!(steps.first(), Some((_, Op::Remember { .. }))));
+        let has_one_key = !op.may_span_keys() && !op.concerns_no_session();
         let outcome = context.check_readable(&key, &op).and_then(|()| context.run(&key, op));
         let outcome = outcome.unwrap_or_else(Outcome::Refused);
         if !is_program || outcome != Outcome::Nothing || self.edition < Edition::Format13 {
-            self.answers.remember(request, key.slot(), &outcome);
+            let is_exact = has_one_key && self.edition >= Edition::Format13;
+            let holds = if is_exact { HeldKeys::Hash(key.hash()) } else { HeldKeys::Slot };
+            self.answers.remember(request, key.slot(), holds, &outcome);
         }
         outcome
     }
@@ -368,10 +371,10 @@ impl State {
         self.answers.knows(request)
     }
 
-    /// The origins that may still retry requests in the slot, as far as this shard knows: see
+    /// The origins that may still retry requests on a key, as far as this shard knows: see
     /// [`crate::Refusal::Busy`].
-    pub fn askers(&self, slot: Slot) -> Vec<u64> {
-        self.answers.askers(slot).collect()
+    pub fn askers(&self, key: &Key) -> Vec<u64> {
+        self.answers.askers(key).collect()
     }
 
     /// The number and size of a namespace's live sessions, including overdue ones whose expiry is not logged yet.

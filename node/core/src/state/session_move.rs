@@ -82,8 +82,12 @@ impl ApplyContext<'_> {
         if !leaves_area && self.state.residency.is_abroad(to, key, &record) {
             return Err(Refusal::Stays);
         }
+        // The retry of a command that has brought the session here must not be kept from its answer.
+        if record.home == to && self.state.edition >= Edition::Format13 {
+            return Ok(Outcome::Nothing);
+        }
         // A retry would not find the session here, and the new home region does not have the remembered answer.
-        if self.state.answers.may_be_asked(key.slot()) {
+        if self.state.answers.may_be_asked(key) {
             return Err(Refusal::Busy);
         }
         let is_legacy = self.state.edition < Edition::Format12;

@@ -64,6 +64,7 @@ impl ShardLeader {
             }));
         });
         handlers.on(local::SETTLED, &self.request_ids, |ids, origins, reply| reply.send(&ids.settled(&origins)));
+        handlers.on(local::OPEN_REQUESTS, &self.request_ids, |ids, origins, reply| reply.send(&ids.open(&origins)));
         handlers.on(local::TURN, &self.turns, |turns, (number, slot), reply| {
             turns.lend((reply.from, number), slot, move || reply.send(&()))
         });

@@ -7,13 +7,14 @@
 //! [`ANSWER_MS_MAX`](sojourn_core::state::ANSWER_MS_MAX).
 
 use super::ShardLeader;
-use crate::{routing::rounds::SILENT_AFTER, rpc::local, shards::Shard};
-use futures::{
-    future::join_all,
-    stream::{FuturesUnordered, StreamExt},
+use crate::{
+    routing::rounds::SILENT_AFTER,
+    rpc::{local, messages::requests::OpenRequests},
+    shards::Shard,
 };
+use futures::stream::{FuturesUnordered, StreamExt};
 use sojourn_consensus::shard::{WriteBatch, WriteError};
-use sojourn_core::{Command, Key, NodeId, Op, RegionId, Request, Slot, Version};
+use sojourn_core::{Command, Key, NodeId, Op, RegionId, Request, Version};
 use std::{collections::BTreeSet, time::Duration};
 use tokio::time::{Instant, timeout_at};
 
@@ -24,30 +25,39 @@ const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 const ALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl ShardLeader {
-    /// Those of `origins` that belong to nodes of this region, each with the sequence number below which that node
-    /// repeats no request.
-    pub async fn settled(&self, origins: &[u64]) -> Vec<(u64, u64)> {
+    /// The open requests of those `origins` that belong to nodes of this region.
+    pub async fn open_requests(&self, origins: &[u64]) -> Vec<OpenRequests> {
         let members = self.host.region();
         let others: Vec<NodeId> =
             members.members.keys().copied().filter(|node| *node != self.host.options.node).collect();
-        let request = origins.to_vec();
-        let asked = others.into_iter().map(|node| self.host.peers.call(local::SETTLED, node, &request, ANSWER_TIMEOUT));
-        let told = join_all(asked).await.into_iter().flatten().flatten();
-        self.request_ids.settled(origins).into_iter().chain(told).collect()
+        let (peers, request) = (&self.host.peers, &origins.to_vec());
+        let mut asked = FuturesUnordered::from_iter(others.into_iter().map(|node| async move {
+            if peers.supports(local::OPEN_REQUESTS) {
+                return peers.call(local::OPEN_REQUESTS, node, request, ANSWER_TIMEOUT).await.unwrap_or_default();
+            }
+            let settled = peers.call(local::SETTLED, node, request, ANSWER_TIMEOUT).await;
+            settled.into_iter().flatten().map(OpenRequests::from_settled).collect()
+        }));
+        let mut found = self.request_ids.open(origins);
+        while found.len() < origins.len()
+            && let Some(told) = asked.next().await
+        {
+            found.extend(told);
+        }
+        found
     }
 
-    /// Makes a shard that this node leads forget the answers in the slots of `keys` that nobody will ask for again.
+    /// Makes a shard that this node leads forget the answers for `keys` that nobody will ask for again.
     ///
     /// # Errors
     /// It was not logged.
     pub(crate) async fn settle(&self, held: &Shard, keys: &[Key]) -> Result<(), WriteError> {
         let Some(key) = keys.first() else { return Ok(()) };
-        let slots: BTreeSet<Slot> = keys.iter().map(Key::slot).collect();
         let origins: BTreeSet<u64> =
-            held.group.machine().audit(|state| slots.iter().flat_map(|slot| state.askers(*slot)).collect());
+            held.group.machine().audit(|state| keys.iter().flat_map(|key| state.askers(key)).collect());
         let origins = Vec::from_iter(origins);
         let abroad = self.host.router.get().map(|router| router.regions.clone());
-        // The answers for a lost region stay for minutes, and each move in their slots would wait for it again.
+        // The answers for a lost region stay for minutes, and each move of their keys would wait for it again.
         let is_heard = |region: &RegionId| {
             let client = abroad.as_ref().and_then(|abroad| abroad.client());
             client.is_none_or(|client| {
@@ -56,10 +66,10 @@ impl ShardLeader {
             })
         };
         let asked = abroad.iter().flat_map(|abroad| {
-            abroad.regions().into_iter().filter(is_heard).map(|region| abroad.settled(region, origins.clone()))
+            abroad.regions().into_iter().filter(is_heard).map(|region| abroad.open_requests(region, origins.clone()))
         });
         let mut asked = FuturesUnordered::from_iter(asked);
-        asked.push(Box::pin(self.settled(&origins)));
+        asked.push(Box::pin(self.open_requests(&origins)));
         let (deadline, mut settled) = (Instant::now() + ALL_TIMEOUT, Vec::new());
         // Mostly they are all nodes of this region.
         while settled.len() < origins.len()
@@ -67,29 +77,36 @@ impl ShardLeader {
         {
             settled.extend(told);
         }
-        self.log_settled(held, key, settled).await
+        // One slow request must not hold the keys of all later ones.
+        let ended = settled.iter().filter(|told| told.open.len() > 1 && self.host.peers.supports(local::OPEN_REQUESTS));
+        let ended = ended
+            .cloned()
+            .map(|OpenRequests { origin, open }| Command::internal(key.clone(), Op::EndRequests { origin, open }));
+        log(held, settled.iter().map(|told| settling_command(key, told.settled())).chain(ended).collect()).await
     }
 
-    /// Makes a shard forget the answers that the senders of `commands` no longer need, if their slots have any.
+    /// Makes a shard forget the answers that the senders of `commands` no longer need, if their keys have any.
     ///
     /// # Errors
     /// It was not logged.
     pub(crate) async fn settle_senders(&self, held: &Shard, commands: &[Command]) -> Result<(), WriteError> {
-        let Some(first) = commands.first() else { return Ok(()) };
         let settled = held.group.machine().audit(|state| {
-            let is_asker = |command: &&Command| state.askers(command.key.slot()).contains(&command.request.origin);
-            commands.iter().filter(is_asker).map(|command| (command.request.origin, command.request.settled)).collect()
+            let is_asker = |command: &&Command| state.askers(&command.key).contains(&command.request.origin);
+            commands
+                .iter()
+                .filter(is_asker)
+                .map(|Command { key, request, .. }| settling_command(key, (request.origin, request.settled)))
+                .collect()
         });
-        self.log_settled(held, &first.key, settled).await
+        log(held, settled).await
     }
+}
 
-    async fn log_settled(&self, held: &Shard, key: &Key, settled: Vec<(u64, u64)>) -> Result<(), WriteError> {
-        if settled.is_empty() {
-            return Ok(());
-        }
-        let commands: Vec<Command> = settled.into_iter().map(|told| settling_command(key, told)).collect();
-        held.write(&self.host.region(), WriteBatch::new(&commands)).await.map(drop)
+async fn log(held: &Shard, commands: Vec<Command>) -> Result<(), WriteError> {
+    if commands.is_empty() {
+        return Ok(());
     }
+    held.log(WriteBatch::new(&commands)).await.map(drop)
 }
 
 /// A repetition of an old request. All that it does is to tell the shard up to which sequence number a sender needs

@@ -99,7 +99,7 @@ impl ShardRouter {
             let own = commands.iter_mut().zip(&shards).filter(|(_, of)| *of == shard);
             self.request_ids.name(*shard, own.map(|(command, _)| command))
         }));
-        // An open id keeps the keys of its slot from moving, which a later command of this batch may need.
+        // An open id keeps its key from moving, which a later command of this batch may need.
         let requests = Vec::from_iter(commands.iter().map(|command| command.request));
         let report = |position: usize, result| {
             if are_unnamed {

@@ -1,11 +1,15 @@
 //! Gives request ids to writes that came without one, so that a retry after a change of leader is applied once.
 
+use crate::rpc::messages::requests::OpenRequests;
 use parking_lot::Mutex;
 use sojourn_core::{Command, Op, Request, ShardId};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
+
+/// How many open requests of an origin are listed. All later ones count as open.
+const LISTED_MAX: usize = 1_024;
 
 /// A shard, and whether the requests may span keys. Those are numbered apart: they may stay open while their keys move, and would
 /// keep later requests from being settled, and so other keys from moving.
@@ -70,15 +74,24 @@ impl RequestIds {
     /// Those of `origins` that are this node's, each with the sequence number below which this node repeats no
     /// request.
     pub fn settled(&self, origins: &[u64]) -> Vec<(u64, u64)> {
+        self.open(origins).iter().map(OpenRequests::settled).collect()
+    }
+
+    /// The open requests of those `origins` that are this node's.
+    pub fn open(&self, origins: &[u64]) -> Vec<OpenRequests> {
         let shards = self.shards.lock();
         let own = shards.iter().map(|(shard, under_way)| (self.origin_of(*shard), under_way));
         let asked = own.filter(|(origin, _)| origins.contains(origin));
-        let current =
-            asked.map(|(origin, UnderWay { last, open })| (origin, open.first().copied().unwrap_or(last + 1)));
+        let current = asked.map(|(origin, UnderWay { last, open })| OpenRequests {
+            origin,
+            open: open.iter().copied().chain([last + 1]).take(LISTED_MAX).collect(),
+        });
         // The inverse of `origin_of`. There are no more shards than slots.
         let is_former =
             |origin: &&u64| self.former.lock().iter().any(|base| origin.wrapping_sub(*base) & !(1 << 32) < 1 << 16);
-        current.chain(origins.iter().filter(is_former).map(|origin| (*origin, u64::MAX))).collect()
+        current
+            .chain(origins.iter().filter(is_former).map(|origin| OpenRequests::from_settled((*origin, u64::MAX))))
+            .collect()
     }
 
     /// Each shard has an origin of its own. Sequence numbers are counted per shard here, but another region may hold
@@ -131,6 +144,7 @@ mod tests {
         drop(requests.name(shard, &mut second));
         assert_eq!((second[0].request.sequence, second[1].request), (2, Request::default()));
         assert_eq!(requests.settled(&[9, 12]), [(9, 1)]);
+        assert_eq!(requests.open(&[9]), [OpenRequests { origin: 9, open: vec![1, 3] }]);
         drop(open);
         assert_eq!(requests.settled(&[9]), [(9, 3)]);
         assert_eq!(requests.settled(&[8]), [], "of no shard that it has written to");

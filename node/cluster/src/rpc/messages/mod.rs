@@ -5,4 +5,5 @@ pub mod control;
 pub mod join;
 pub mod replication;
 pub mod reports;
+pub mod requests;
 pub mod status;

@@ -225,8 +225,8 @@ fn a_slot_takes_along_all_that_belongs_to_it() {
     assert_eq!((source.record_count(), target.record_count()), (1, 2), "a tombstone, too");
     assert!(!source.meta().sequences.contains_key(&slot()));
     assert_eq!(target.meta().sequences.get(&slot()), shards.alone.meta().sequences.get(&slot()));
-    assert_eq!(target.askers(slot()).len(), 1, "what may be asked again");
-    assert!(source.askers(slot()).is_empty());
+    assert_eq!(target.askers(&key(IDS[1])).len(), 1, "what may be asked again");
+    assert!(source.askers(&key(IDS[1])).is_empty());
     assert_eq!((source.slots.aside.len(), target.slots.aside.len()), (0, 0));
     shards.check();
 }

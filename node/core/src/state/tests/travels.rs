@@ -202,6 +202,22 @@ fn a_session_whose_time_is_up_on_the_way_ends_at_its_new_home() {
 }
 
 #[test]
+fn a_session_moves_once_its_own_requests_have_ended() {
+    let mut state = State::new(RegionId(0), 1);
+    assert_eq!(asks(&mut state, 3, 1, Op::Increment { by: 1 }), Outcome::Count(1));
+    let mut move_after = |open: &[u64], to: u16| {
+        run(&mut state, T, "s", Op::EndRequests { origin: 9, open: open.to_vec() });
+        run(&mut state, T, "s", Op::Release { to: RegionId(to), leaves_area: false })
+    };
+    for open in [&[][..], &[1, 2], &[1, 3], &[1, 3, 4]] {
+        assert_eq!(move_after(open, 1), Outcome::Refused(Refusal::Busy), "{open:?}");
+    }
+    assert_eq!(move_after(&[1], 0), Outcome::Nothing, "it is there already");
+    assert!(matches!(move_after(&[1, 4], 1), Outcome::Written { .. }));
+    assert_eq!(asks(&mut state, 3, 1, Op::Increment { by: 1 }), Outcome::Count(1), "a delayed copy");
+}
+
+#[test]
 fn a_session_does_not_go_while_an_answer_may_be_asked_for_again() {
     let mut state = State::new(RegionId(0), 1);
     assert_eq!(asks(&mut state, 1, 1, Op::Increment { by: 1 }), Outcome::Count(1));
@@ -209,12 +225,12 @@ fn a_session_does_not_go_while_an_answer_may_be_asked_for_again() {
     assert_eq!(run(&mut state, T, "s", release()), Outcome::Refused(Refusal::Busy));
     let mut again = restored(&state);
     assert_eq!(run(&mut again, T, "s", release()), Outcome::Refused(Refusal::Busy));
-    assert_eq!((state.askers(key("s").slot()), state.askers(key("other").slot())), (vec![9], vec![]));
+    assert_eq!((state.askers(&key("s")), state.askers(&key("{s}other"))), (vec![9], vec![]));
     // The sender's next request says what it has received; so does a delayed copy of an old request, which has no
     // other effect.
     assert_eq!(asks(&mut state, 0, 2, Op::Destroy), Outcome::Refused(Refusal::Gone));
     assert_eq!(value(&state, T, "s").as_deref(), Some("1"));
-    assert!(state.askers(key("s").slot()).is_empty());
+    assert!(state.askers(&key("s")).is_empty());
     assert_eq!(
         run(&mut state, T, "s", Op::Release { to: RegionId(0), leaves_area: false }),
         Outcome::Nothing,
