@@ -40,6 +40,12 @@ impl Connection {
         Self { run: run.clone(), region, is_multiplexed: false, link }
     }
 
+    /// The same to a given node.
+    #[cfg(test)]
+    pub fn to(run: &Arc<Run>, node: Node) -> Self {
+        Self { link: Mutex::new((node.machine + NODES_PER_REGION - 1, None)), ..Self::new(run, node.region) }
+    }
+
     /// A connection for all users of an application.
     pub fn multiplexed(run: &Arc<Run>, region: usize) -> Self {
         Self { is_multiplexed: true, ..Self::new(run, region) }

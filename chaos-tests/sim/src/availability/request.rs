@@ -92,7 +92,8 @@ impl Request {
             Operation::Login => ack,
             Operation::Create => lookup + ack,
             Operation::Logout => (forward + ack).max(u32::from(scenario.consistency != Bounded)),
-            Operation::Lock => 3 + recall + ack,
+            // Finding a key that has just moved reads it, which waits for its last write's confirmation.
+            Operation::Lock => 3 + recall + 2 * ack,
             Operation::NewLock => 8 + ack,
             Operation::Move if self.home == Home::Anywhere => 7 + 2 * ack,
             Operation::Move => lookup + 3 + forward + recall + 2 * ack,

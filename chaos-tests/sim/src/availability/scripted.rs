@@ -8,8 +8,9 @@ use super::{
 };
 use crate::runner::SimArgs;
 use clap::{Args, Command, FromArgMatches};
+use futures::future::join_all;
 use sojourn_cluster::backend::Backend;
-use sojourn_core::{RegionId, Slot, control::Phase, policy::Consistency};
+use sojourn_core::{NodeId, RegionId, ShardId, Slot, control::Phase, placement::GroupName, policy::Consistency};
 use sojourn_storage::env::tasks;
 
 /// Runs `script` from the start of a fault, in a cluster with default settings.
@@ -65,7 +66,7 @@ async fn lookups_get_their_usual_time_once_a_flapping_region_is_failed_over() {
             let reply = shared.send(Operation::Lookup, Home::In(region), &format!("GET {number}")).await;
             reply.is_none().then(|| run.now() - sent)
         };
-        let failed_after = futures::future::join_all((0..380).map(look_up)).await;
+        let failed_after = join_all((0..380).map(look_up)).await;
         let earliest = failed_after.into_iter().flatten().min().expect("some meet the region's silence");
         assert!(earliest > Duration::from_millis(500), "{earliest:?}");
     })
@@ -84,7 +85,7 @@ async fn commands_that_move_keys_succeed_over_slow_links() {
             let sent = run.now();
             client.send(Operation::Move, Home::Anywhere, &format!("RENAME {a} {b}")).await.map(|_| run.now() - sent)
         };
-        let took = futures::future::join_all((0..9).map(rename)).await;
+        let took = join_all((0..9).map(rename)).await;
         assert!(took.iter().all(Option::is_some), "{took:?}");
     };
     play_script(Fault::DelayJump, |scenario| scenario.is_ack_geo = true, script).await;
@@ -139,8 +140,7 @@ async fn a_script_waits_for_its_turn_at_a_frozen_leader_only_until_the_election(
         let other = Node::all_in(run.scenario.victim.region).find(|node| *node != run.scenario.victim);
         let pipeline = other.and_then(|node| run.cluster.running(node)).expect("it is up").node.pipeline();
         let began = run.now();
-        futures::future::join_all((0..20).map(async |key| drop(pipeline.turn(Slot::of(&[key, key]), true).await)))
-            .await;
+        join_all((0..20).map(async |key| drop(pipeline.turn(Slot::of(&[key, key]), true).await))).await;
         let waited = run.now() - began;
         assert!((300..2_500).contains(&waited.as_millis()), "{waited:?}");
     };
@@ -161,4 +161,138 @@ async fn a_lock_does_not_wait_for_a_lost_region_that_has_used_it() {
         assert_eq!(taken, Ok(Some(vec!["OK".to_owned()])));
     };
     play_script(Fault::RegionKilled, |_| {}, script).await;
+}
+
+/// The three regions, beginning with that of the fault.
+fn regions(run: &Run) -> [usize; 3] {
+    [0, 1, 2].map(|steps| (run.scenario.victim.region + steps) % 3)
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_acknowledged_write_puts_the_next_one_in_no_doubt() {
+    let script = async |run: &Arc<Run>| {
+        let [lost, near, far] = regions(run);
+        let user = async |number: usize| {
+            let (set, home) = (format!("SET {number} 1"), Home::In(lost));
+            Connection::new(run, lost).send(Operation::Login, home, &set).await;
+            let traveller = Connection::new(run, [near, far][number % 2]);
+            // The first write has replicated when the region fails, and the second is still on its way there.
+            run.until(run.scenario.fault_at - Duration::from_millis(225 + number as u64)).await;
+            for _ in 0..2 {
+                traveller.send(Operation::Write, home, &set).await;
+            }
+        };
+        join_all((0..16).map(user)).await;
+    };
+    play_script(Fault::RegionKilled, |_| {}, script).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_move_does_not_wait_for_requests_on_other_keys() {
+    let script = async |run: &Arc<Run>| {
+        let [lost, home, to] = regions(run);
+        for (region, key) in [(lost, "slow"), (home, "{s}neighbour"), (home, "{s}moved")] {
+            Connection::new(run, region).send(Operation::Login, Home::In(region), &format!("SET {key} 1")).await;
+        }
+        run.until(run.scenario.fault_at - Duration::from_secs(1)).await;
+        // Its sender never settles this request.
+        Connection::new(run, lost).send(Operation::Write, Home::In(home), "SET {s}neighbour 2").await;
+        run.until(run.scenario.fault_at + Duration::from_millis(200)).await;
+        // Each node has one that is open until the failover.
+        let connections = [(); 12].map(|()| Connection::new(run, home));
+        let _open = connections.each_ref().map(|user| user.send(Operation::SharedWrite, Home::In(lost), "SET slow 2"));
+        sleep(Duration::from_millis(50)).await;
+        Connection::new(run, home).send(Operation::Write, Home::In(home), "SET {s}moved 2").await;
+
+        let (key, to) = (crate::asking::key("{s}moved").expect("a key"), RegionId(to as u16));
+        let running = run.cluster.running(Node { region: home, machine: 0 }).expect("it is up");
+        let moving = running.spawn(|node| async move { node.operator.move_session(key, to, false).await });
+        assert!(matches!(timeout(Duration::from_secs(1), moving).await, Ok(Ok(Ok(_)))));
+        sleep(Duration::from_secs(6)).await;
+    };
+    play_script(Fault::RegionKilled, |scenario| scenario.shards = 1, script).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn keys_move_between_two_other_regions_without_a_wasted_round_trip() {
+    let script = async |run: &Arc<Run>| {
+        let rename = async |number: usize| {
+            let [client, source, target] = [0, 1, 2].map(|steps| Connection::new(run, (number + steps) % 3));
+            let [a, b] = ["a", "b"].map(|key| format!("{{{number}}}{key}"));
+            source.send(Operation::Create, Home::Anywhere, &format!("SET {a} 0")).await;
+            sleep(Duration::from_secs(5 + 5 * number as u64)).await;
+            target.send(Operation::Create, Home::Anywhere, &format!("SET {b} 1")).await;
+            let sent = run.now();
+            client.send(Operation::Move, Home::Anywhere, &format!("RENAME {a} {b}")).await;
+            (run.now() - sent).div_duration_f64(2 * run.scenario.delay)
+        };
+        let round_trips = join_all((0..6).map(rename)).await;
+        assert!(round_trips.iter().all(|count| *count < 6.4), "{round_trips:?}");
+    };
+    play_script(Fault::None, |scenario| scenario.delay = Duration::from_millis(250), script).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_region_gets_its_turn_at_a_contended_script() {
+    let script = async |run: &Arc<Run>| {
+        let client = async |region: usize, key: usize| {
+            let connection = Connection::new(run, region);
+            let count = format!("EVAL return(redis.call('incr',KEYS[1])+redis.call('expire',KEYS[1],3600)) 1 {key}");
+            for _ in 0..10 {
+                connection.send(Operation::Script, Home::In(0), &count).await;
+            }
+        };
+        // The home region's client is at another node each time.
+        for key in 0..6 {
+            Connection::new(run, 0).send(Operation::Create, Home::In(0), &format!("SET {key} 0 EX 3600")).await;
+            sleep(Duration::from_secs(1)).await;
+            join_all((0..3).map(|region| client(region, key))).await;
+        }
+    };
+    play_script(
+        Fault::None,
+        |scenario| (scenario.consistency, scenario.is_ack_geo) = (Consistency::Bounded, true),
+        script,
+    )
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_leave_a_leader_that_hands_over_beside_a_frozen_node() {
+    let script = async |run: &Arc<Run>| {
+        let [region, other, _] = regions(run);
+        let alive = Vec::from_iter(Node::all_in(region).filter(|node| *node != run.scenario.victim));
+        let send_at = async |operation, home, command: String, time_ms: u64| {
+            run.until(run.scenario.fault_at + Duration::from_millis(time_ms)).await;
+            let (connection, sent) = (Connection::to(run, alive[time_ms as usize % 2]), run.now());
+            connection.send(operation, Home::In(home), &command).await;
+            run.now() - sent
+        };
+        for (key, home) in (0..40).map(|key| (key, other)).chain([(40, region)]) {
+            Connection::new(run, home).send(Operation::Login, Home::In(home), &format!("SET {key} 1")).await;
+        }
+        let transfer = async {
+            run.until(run.scenario.fault_at + Duration::from_secs(15)).await;
+            let running = run.cluster.running(alive[0]).expect("it is up");
+            let topology = running.node.pipeline().topology();
+            let leader = topology.leader(ShardId(0)).expect("a leader").id;
+            let to =
+                alive.iter().map(|node| NodeId(node.machine as u64 + 1)).find(|id| *id != leader).expect("a follower");
+            let group = GroupName::Shard(ShardId(0));
+            let transferred = running.spawn(|node| async move { node.operator.transfer_leader(group, to).await }).await;
+            assert!(matches!(transferred, Ok(Ok(()))));
+        };
+        // The transfer first waits a second for the frozen node's status.
+        let reads =
+            join_all((15_000..16_200).map(|time_ms| send_at(Operation::Read, region, "GET 40".into(), time_ms)));
+        let logouts =
+            join_all((0..40).map(|key| send_at(Operation::Logout, other, format!("DEL {key}"), 14_500 + key * 41)));
+        let (reads, logouts, ()) = futures::join!(reads, logouts, transfer);
+        let [read_ms, logout_ms] = [reads, logouts].map(|took| took.into_iter().max().unwrap_or_default().as_millis());
+        assert!(read_ms < 150 && logout_ms < 2_000, "{read_ms} and {logout_ms} ms");
+    };
+    let configure = |scenario: &mut Scenario| {
+        (scenario.consistency, scenario.shards, scenario.delay) = (Consistency::Local, 1, Duration::from_millis(250));
+    };
+    play_script(Fault::NodeFrozen, configure, script).await;
 }

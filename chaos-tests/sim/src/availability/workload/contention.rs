@@ -11,22 +11,33 @@ use crate::availability::{
 use futures::future::join_all;
 use parking_lot::Mutex;
 use sojourn_core::policy::Consistency;
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 const LIMITER: &str = "local hits = redis.call('incrby', KEYS[1], 1) redis.call('expire', KEYS[1], 3600) return hits";
 
-/// Two clients in each region compete for three locks.
-pub async fn locks(run: Arc<Run>) {
-    let held = Mutex::default();
-    join_all((0..2 * REGIONS.len()).map(|client| lock_client(&run, client / 2, &held))).await;
+#[derive(Default)]
+struct Locks {
+    held: Mutex<BTreeSet<String>>,
+    first_used: Mutex<BTreeMap<String, Duration>>,
 }
 
-async fn lock_client(run: &Arc<Run>, region: usize, held: &Mutex<BTreeSet<String>>) {
+/// Two clients in each region compete for three locks.
+pub async fn locks(run: Arc<Run>) {
+    let locks = Locks::default();
+    join_all((0..2 * REGIONS.len()).map(|client| lock_client(&run, client / 2, &locks))).await;
+}
+
+async fn lock_client(run: &Arc<Run>, region: usize, Locks { held, first_used }: &Locks) {
     let connection = Connection::new(run, region);
     while run.pause(0..400).await {
         // After an error a lock may stay taken, so the names change now and then.
         let lock = format!("lock:{}:{}", run.now().as_secs() / 15, run.random(0..3));
-        let operation = if run.now().as_secs() % 15 < 4 { Operation::NewLock } else { Operation::Lock };
+        let age = run.now() - *first_used.lock().entry(lock.clone()).or_insert(run.now());
+        let operation = if age.as_secs() < 4 { Operation::NewLock } else { Operation::Lock };
         let reply = connection.send(operation, Home::Anywhere, &format!("SET {lock} 1 NX EX 60")).await;
         if reply.is_none_or(|reply| reply != ["OK"]) {
             continue;
