@@ -5,7 +5,7 @@ use super::{
     log_store::LogStore,
     network::Link,
     state_machine::Adapter,
-    types::{Applied, Proposal, Types},
+    types::{Applied, Proposal, Types, Vote},
 };
 use futures::future::BoxFuture;
 use openraft::{
@@ -70,4 +70,8 @@ pub(super) fn take_over(
     request: TransferLeaderRequest<Types>,
 ) -> BoxFuture<'_, Result<TransferLeaderResponse<Types>, Fatal<Types>>> {
     Box::pin(raft.handle_transfer_leader(request))
+}
+
+pub(super) fn current_vote(raft: &Core) -> BoxFuture<'_, Result<Vote, Fatal<Types>>> {
+    Box::pin(raft.with_raft_state(|state| *state.vote_ref()))
 }

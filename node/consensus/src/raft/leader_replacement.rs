@@ -29,12 +29,15 @@ impl<M: Machine> RunningGroup<M> {
     /// Looks for another leader if `gone` leads, a node whose process has ended or that is known to be unfit.
     pub async fn replace_leader(&self, gone: NodeId) {
         let Some((term, leader)) = self.known_lead().filter(|(_, leader)| *leader == gone) else { return };
+        let vote = Vote::new_committed(term, leader.0);
         // What a leader says that hands over, to those who do not succeed it: openraft has no other word for it.
-        let request = TransferLeaderRequest::<Types>::new(Vote::new_committed(term, leader.0), leader.0, None);
+        let request = TransferLeaderRequest::<Types>::new(vote, leader.0, None);
         let _stopping = calls::take_over(self.raft(), request).await;
         let Some(turn) = self.turn(gone) else { return };
         tokio::time::sleep(TURN * turn).await;
-        if self.may_be_elected() && self.known_lead() == Some((term, leader)) {
+        // Not by the metrics, which lag while a vote is saved. A voter would then stand against its own candidate, a term later.
+        let is_undecided = calls::current_vote(self.raft()).await.is_ok_and(|now| now == vote);
+        if self.may_be_elected() && is_undecided {
             let _stopping = self.raft().trigger().elect(true).await;
         }
     }

@@ -491,3 +491,23 @@ async fn a_new_replica_cannot_be_asked_to_vote_before_it_knows_the_voters() {
     });
     assert!(group.await.expect("a group").is_initialized().await.expect("it runs"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_voter_that_is_saving_its_vote_starts_no_further_election() {
+    let (network, disks, mut nodes) = three(1, 1000).await;
+    let leader = write(&nodes, 0).await;
+    all_have(&nodes, 0).await;
+    let (term, gone) = nodes[leader].group.known_lead().expect("a leader");
+    nodes.remove(leader).stop(&network).await;
+    for disk in &disks {
+        disk.set_sync_delay(Some(Arc::new(|_| Box::pin(tokio::time::sleep(Duration::from_millis(30))))));
+    }
+    let replace = async |node: &Node| {
+        for _ in 0..5 {
+            node.group.replace_leader(gone).await;
+        }
+    };
+    futures::future::join_all(nodes.iter().map(replace)).await;
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert_eq!(nodes[write(&nodes, 1).await].group.leading_term(), Some(term + 1));
+}
