@@ -298,7 +298,9 @@ impl State {
         // A program whose keys have changed runs again under the same request id.
         let is_program =
             matches!(&op, Op::Exec { steps, .. } if matches!(steps.first(), Some((_, Op::Remember { .. }))));
-        let has_one_key = !op.may_span_keys() && !op.concerns_no_session();
+        let mut named = Vec::new();
+        op.push_keys(&mut named);
+        let has_one_key = named.into_iter().all(|other| *other == key) && !op.concerns_no_session();
         let outcome = context.check_readable(&key, &op).and_then(|()| context.run(&key, op));
         let outcome = outcome.unwrap_or_else(Outcome::Refused);
         if !is_program || outcome != Outcome::Nothing || self.edition < Edition::Format13 {

@@ -202,6 +202,15 @@ fn a_session_whose_time_is_up_on_the_way_ends_at_its_new_home() {
 }
 
 #[test]
+fn only_a_transaction_with_several_keys_holds_its_whole_slot() {
+    for (written, askers) in [("s", 0), ("{s}second", 1)] {
+        let mut state = State::new(RegionId(0), 1);
+        asks(&mut state, 1, 1, Op::Exec { watched: Vec::new(), steps: vec![(key(written), Op::Increment { by: 1 })] });
+        assert_eq!([written, "{s}idle"].map(|id| state.askers(&key(id)).len()), [1, askers]);
+    }
+}
+
+#[test]
 fn a_session_moves_once_its_own_requests_have_ended() {
     let mut state = State::new(RegionId(0), 1);
     assert_eq!(asks(&mut state, 3, 1, Op::Increment { by: 1 }), Outcome::Count(1));
