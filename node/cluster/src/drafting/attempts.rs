@@ -3,10 +3,7 @@
 //! If several did so at once, they would only make each other start again. So at each node one at a time works on a session, and where
 //! nodes meet, the shard's leader has them [take turns](crate::pipeline::propose::turns). Nobody else waits for that: other writes go on.
 
-use crate::{
-    backend::{Backend, turn::Turn},
-    shards::geo_acks::RequiredAcks,
-};
+use crate::backend::{Backend, turn::Turn};
 use sojourn_consensus::trace::{Reason, waiting};
 use sojourn_core::{Key, Slot};
 use std::time::Duration;
@@ -73,7 +70,8 @@ impl Queues {
     /// Waits until nobody else at this node works on a session of the key's slot.
     pub async fn join<'a>(&'a self, backend: &'a dyn Backend, key: &Key) -> Place<'a> {
         let slot = key.slot();
-        let needs_turn = RequiredAcks::by(&backend.region(), std::slice::from_ref(key)).is_some();
+        let needs_turn =
+            backend.region().namespaces.get(&key.namespace()).is_some_and(|namespace| namespace.policy.ack_regions > 0);
         let queue = &self.0[usize::from(slot.number()) % QUEUES];
         Place { backend, slot, needs_turn, in_vain_at: waiting(Reason::Turn, queue.lock()).await, turn: None }
     }
