@@ -38,6 +38,10 @@ const FOURTH_RELEASE_DAY_MS: u64 = 1_798_722_000_000;
 /// How long a world may take to answer one question before that is asked again.
 const TRY_MAX: Duration = Duration::from_secs(20);
 
+/// Nine unoptimised nodes take most of a core even when idle, so several such clusters starve each other. Some fixtures also share
+/// their ports.
+static ONE_CLUSTER: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
 /// The clock of this machine, set back to the day of a fixture.
 struct ThatDay {
     real: Arc<dyn Clock>,
@@ -136,6 +140,7 @@ async fn stop(nodes: Vec<Node>) {
 
 /// Opens the cluster in `NAME.tar.zst` and checks its contents.
 async fn opens(name: &str, env: fn() -> Env) {
+    let _alone = ONE_CLUSTER.lock().await;
     let data = tempfile::tempdir().expect("a directory");
     unpack(decompressed(&format!("{name}.tar")), data.path()).expect("the data");
     let layout = serde_json::from_reader(File::open(data.path().join("world.json")).expect("a file")).expect("JSON");
@@ -252,13 +257,9 @@ async fn look(connection: &mut MultiplexedConnection, kind: &str, key: &str) -> 
     })
 }
 
-/// The clusters of the first release and of formats 4 to 11 share their ports.
-static EARLIER_PORTS: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
-
 /// Format 7 is that of the second release.
 #[tokio::test]
 async fn clusters_of_the_first_two_releases_open_whole() {
-    let _ports = EARLIER_PORTS.lock().await;
     for name in ["bc39559-stopped", "bc39559-killed", "format-7-stopped"] {
         opens(name, env::<EARLIER_DAY_MS>).await;
     }
@@ -267,7 +268,6 @@ async fn clusters_of_the_first_two_releases_open_whole() {
 #[tokio::test]
 #[ignore = "seven clusters of nine nodes: run by .ci/full"]
 async fn clusters_of_unreleased_builds_open_whole() {
-    let _ports = EARLIER_PORTS.lock().await;
     for format in [4, 5, 6, 8, 9, 10, 11] {
         opens(&format!("format-{format}-stopped"), env::<EARLIER_DAY_MS>).await;
     }
@@ -297,6 +297,7 @@ async fn backups_of_the_fourth_release_restore_whole() {
 
 /// There is one backup of `COMMIT-stopped` for each area, and each is restored through a node of its area.
 async fn restores(commit: &str, env: fn() -> Env) {
+    let _alone = ONE_CLUSTER.lock().await;
     let data = tempfile::tempdir().expect("a directory");
     let layout = Layout { world: "7".to_owned(), base_port: free_ports(300) };
     let nodes = start(&layout, data.path(), env).await;
