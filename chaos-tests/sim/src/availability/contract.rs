@@ -19,6 +19,9 @@ const MOVE_COMMIT: Duration = Duration::from_millis(200);
 /// One shard election.
 const ELECTION: Duration = seconds(2);
 
+/// How soon all nodes relay around a cut link.
+const RELAYED: Duration = seconds(1);
+
 /// For how long writes are still sent to a region that has failed.
 const NOTICED: Duration = Duration::from_millis(1_300);
 
@@ -75,9 +78,13 @@ fn may_meet_failback(request: &Request, outage: &Range<Duration>) -> bool {
 fn round_trip(scenario: &Scenario, request: &Request) -> Duration {
     // Frames that were sent before the delay fell are still on their way.
     let is_delayed = |outage: Range<Duration>| request.sent < outage.end + 2 * DELAY_MAX;
-    let is_delayed =
-        scenario.fault == Fault::DelayJump && scenario.outage_before(request.ended).is_some_and(is_delayed);
-    2 * (JITTER + if is_delayed { DELAY_MAX } else { scenario.delay })
+    let is_delayed = scenario.outage_before(request.ended).is_some_and(is_delayed);
+    match scenario.fault {
+        Fault::DelayJump if is_delayed => 2 * (JITTER + DELAY_MAX),
+        // Broken connections take a while to be opened again.
+        Fault::LinkCut | Fault::LinkCutOneWay if request.ended > scenario.fault_at => 4 * (JITTER + scenario.delay),
+        _ => 2 * (JITTER + scenario.delay),
+    }
 }
 
 fn allowance(scenario: &Scenario, request: &Request, exposure: Exposure, outage: &Range<Duration>) -> Allowance {
@@ -86,6 +93,13 @@ fn allowance(scenario: &Scenario, request: &Request, exposure: Exposure, outage:
         // Replicas and read leases grow too old on the way, so what they answer otherwise is forwarded.
         (Fault::DelayJump, _) => {
             Allowance { round_trips: request.may_use_replicas(scenario).into(), ..Allowance::default() }
+        }
+        (Fault::LinkCut | Fault::LinkCutOneWay, _) => {
+            let round_trips =
+                u32::from(request.may_use_replicas(scenario) && request.sent < outage.start + 2 * RELAYED);
+            let is_local = round_trips + request.round_trips(scenario) == 0;
+            let wait = if is_local { Duration::ZERO } else { left_until(outage.start + RELAYED) };
+            Allowance { round_trips, wait, error: false }
         }
         // A new leader or primary recalls all read leases.
         _ if exposure == Exposure::Unrelated => {

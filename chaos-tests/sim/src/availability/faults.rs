@@ -2,7 +2,7 @@
 
 use super::{
     Run,
-    scenario::{DELAY_MAX, Fault, NODES_PER_REGION, Node, seconds},
+    scenario::{DELAY_MAX, Fault, NODES_PER_REGION, Node, REGIONS, seconds},
 };
 use crate::{faults, world::End};
 use std::{sync::Arc, time::Duration};
@@ -38,6 +38,13 @@ async fn begin(run: &Run, until: Duration) {
         Fault::DelayJump => run.cluster.set_delay(DELAY_MAX),
         Fault::BriefPause | Fault::RegionFrozen => machines.for_each(|machine| region.stop(machine, true)),
         Fault::BriefPartition | Fault::RegionPartitioned => partition(run),
+        Fault::LinkCut | Fault::LinkCutOneWay => {
+            let (from, to) = (run.scenario.victim.region, run.scenario.healthy_region());
+            cut(run, from, to);
+            if run.scenario.fault == Fault::LinkCut {
+                cut(run, to, from);
+            }
+        }
         Fault::RegionKilled | Fault::RegionReturns | Fault::SecondDeath | Fault::ShorterLease => {
             region.end_all(End::Process);
         }
@@ -65,13 +72,17 @@ async fn begin(run: &Run, until: Duration) {
     }
 }
 
-/// Silently, as on the internet: no connection is reset.
 fn partition(run: &Run) {
     let region = run.scenario.victim.region;
-    for inside in Node::all_in(region) {
-        for outside in Node::all().filter(|node| node.region != region) {
-            run.cluster.wan.hush(inside.id(), outside.id(), true);
-            run.cluster.wan.hush(outside.id(), inside.id(), true);
-        }
+    for other in (0..REGIONS.len()).filter(|other| *other != region) {
+        cut(run, region, other);
+        cut(run, other, region);
+    }
+}
+
+/// Cuts one direction of a link. Silently, as on the internet: no connection is reset.
+fn cut(run: &Run, from: usize, to: usize) {
+    for sender in Node::all_in(from) {
+        Node::all_in(to).for_each(|receiver| run.cluster.wan.hush(sender.id(), receiver.id(), true));
     }
 }

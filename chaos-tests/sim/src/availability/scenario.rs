@@ -48,6 +48,10 @@ pub enum Fault {
     SecondDeath,
     /// A region is killed long after the lease was shortened.
     ShorterLease,
+    /// The link between two regions is cut, so the third has to relay.
+    LinkCut,
+    /// The same in one direction.
+    LinkCutOneWay,
 }
 
 impl Fault {
@@ -55,7 +59,7 @@ impl Fault {
     pub fn failover_within(self) -> Option<Duration> {
         match self {
             Self::None | Self::NodeKilled | Self::NodeFrozen | Self::DelayJump => None,
-            Self::BriefPause | Self::BriefPartition => None,
+            Self::BriefPause | Self::BriefPartition | Self::LinkCut | Self::LinkCutOneWay => None,
             Self::RegionKilled | Self::RegionFrozen | Self::RegionPartitioned => Some(seconds(5)),
             Self::RegionReturns | Self::SecondDeath | Self::ShorterLease => Some(seconds(5)),
             Self::NoQuorum | Self::StalledDisks => Some(seconds(15)),
@@ -136,7 +140,7 @@ impl Scenario {
         match self.fault {
             Fault::None => (&[], 50),
             Fault::NodeKilled | Fault::NodeFrozen => (&[(0, NEVER)], 25),
-            Fault::DelayJump => (&[(0, 20)], 25),
+            Fault::DelayJump | Fault::LinkCut | Fault::LinkCutOneWay => (&[(0, 20)], 25),
             Fault::BriefPause | Fault::BriefPartition => (&[(0, 2)], 15),
             Fault::Flapping => (&[(0, 70)], 70),
             Fault::RegionReturns => (&[(0, 20)], 160),
@@ -165,7 +169,7 @@ impl Scenario {
         !self.is_ack_geo && self.fault.failover_within().is_some() && time >= self.fault_at
     }
 
-    /// A region that the fault leaves alone.
+    /// A region that the fault leaves alone, or the other end of a cut link.
     pub fn healthy_region(&self) -> usize {
         (self.victim.region + 1) % REGIONS.len()
     }

@@ -296,3 +296,17 @@ async fn requests_leave_a_leader_that_hands_over_beside_a_frozen_node() {
     };
     play_script(Fault::NodeFrozen, configure, script).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_region_that_is_heard_through_a_relay_is_not_silent() {
+    after(Fault::LinkCut, async |run| {
+        let (home, visited) = (run.scenario.victim.region, run.scenario.healthy_region());
+        sleep(Duration::from_secs(3)).await;
+        Connection::new(run, home).send(Operation::Login, Home::In(home), "SET a 1").await;
+        sleep(Duration::from_secs(1)).await;
+        let visitor = Connection::new(run, visited);
+        let reply = timeout(Duration::from_millis(500), visitor.send(Operation::Write, Home::In(home), "INCR a")).await;
+        assert_eq!(reply, Ok(Some(vec!["2".to_owned()])));
+    })
+    .await;
+}

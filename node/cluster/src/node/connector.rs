@@ -26,7 +26,8 @@ use futures::future::BoxFuture;
 use sojourn_consensus::{
     peers::{
         ConnectOptions, Enquiry, Inbound, Network, Receiver, RemoteIdentity, RemoteRoster, Rpc, RpcOptions, TcpNetwork,
-        Traffic, detours::Detours,
+        Traffic,
+        detours::{Detours, Message},
     },
     trace::Tracer,
 };
@@ -231,7 +232,8 @@ impl WorldConnector {
     }
 }
 
-/// Counts the bytes that other regions send, then hands their frames on.
+/// Counts the bytes that other regions send and notes who is alive, then hands their frames on. This is below the relay, whose
+/// probes are the only sign of life of a node that is slow to answer.
 struct Counted {
     silent_nodes: Arc<SilentNodes>,
     roster: Arc<RemoteRoster>,
@@ -245,6 +247,9 @@ impl Receiver for Counted {
     fn receive(&self, inbound: Inbound) {
         if let Inbound::Frame { from, bytes, .. } = &inbound {
             self.silent_nodes.note_heard(*from);
+            if let Some(Message::Passed { from: origin, .. }) = Message::of(bytes) {
+                self.silent_nodes.note_heard(origin);
+            }
             let received_bytes = bytes.len() as u64 + LENGTH_BYTES;
             self.roster.count(*from, Traffic { sent_bytes: 0, received_bytes });
         }
