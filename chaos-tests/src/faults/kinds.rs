@@ -16,7 +16,7 @@ use sojourn_test_kit::{
     cluster::Region,
     until_done,
 };
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How long a link is cut, in seconds: longer than a lease.
 const CUT_S: u64 = 12;
@@ -63,8 +63,24 @@ pub(super) const ALL: &[(&str, Happens)] = &[
 ];
 
 fn cut(stage: &Stage, at: Place, one_way: bool) -> anyhow::Result<()> {
+    let mut travellers = Vec::new();
+    for (home, visited) in [(at.region, at.other), (at.other, at.region)] {
+        let key = format!("relayed:{}:{home}", stage.report.steps());
+        let connect = |region: usize| stage.world.regions()[region].first().connect();
+        connect(home)?.until_answered(&[b"SET", key.as_bytes(), b"kept", b"EX", b"3600"])?;
+        travellers.push((connect(visited)?, key));
+    }
     stage.world.cut(at.region, at.other, one_way)?;
-    stage.lasts(CUT_S)?;
+    let began = Instant::now();
+    // Visitors retry, which would hide a request that is not relayed.
+    while began.elapsed().as_secs() < CUT_S {
+        std::thread::sleep(Duration::from_secs(1));
+        for (traveller, key) in &mut travellers {
+            let reply = traveller.say(&format!("SET {key} kept XX EX 3600"))?;
+            ensure!(reply == Reply::Okay, "a write across the cut link got {reply:?}");
+        }
+    }
+    stage.serves()?;
     stage.world.heal();
     stage.lasts(1)
 }
