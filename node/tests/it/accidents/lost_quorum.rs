@@ -8,6 +8,7 @@ use sojourn_test_kit::{
 use std::fs;
 
 const RECOVER: &str = "sojourn recover --data-dir /var/lib/sojourn --lost na-1,na-2";
+const REMOVED: &str = "was removed from the region";
 
 #[test]
 fn a_region_goes_on_from_its_survivor_and_refuses_its_former_members() {
@@ -45,7 +46,15 @@ fn a_region_goes_on_from_its_survivor_and_refuses_its_former_members() {
     has_all(na(0));
 
     for former in ["na-1", "na-2"] {
-        world.dev(&["start", former]).reports(1, &["was removed from the region"]);
+        let started = world.dev(&["start", former]);
+        if started.out.contains("not ready yet") {
+            // On a busy machine, `dev start` stops waiting first.
+            let log = world.data_dir.join(format!("{former}.log"));
+            until("it is refused", || fs::read_to_string(&log).is_ok_and(|log| log.contains(REMOVED)));
+            world.dev(&["kill", former]);
+        } else {
+            started.reports(1, &[REMOVED]);
+        }
         fs::remove_dir_all(world.data_dir.join(former)).expect("removed");
     }
     let _new = [1, 2].map(|node| world.regions()[0].join(node, &[]).expect("started"));
