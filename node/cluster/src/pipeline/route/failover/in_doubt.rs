@@ -107,3 +107,31 @@ async fn current_version(waiter: &Waiter<'_>, key: &Key, home: Option<RegionId>)
         _ => Err(no_primary()),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::{key, set};
+    use sojourn_core::{Fields, State};
+
+    /// If the core skipped one of these, the bound would be too high, and a failover could apply the next write twice.
+    #[test]
+    fn writes_that_change_nothing_make_a_version_too() {
+        let text = |text: &str| Box::<[u8]>::from(text.as_bytes());
+        for op in [
+            set(1, 1).op,
+            Op::HashSet { fields: Fields::from_pairs([(text("name"), text("value"))]), only_new: false },
+            Op::Increment { by: 0 },
+            Op::HashIncrement { name: text("name"), by: 0 },
+            Op::Append { value: text("") },
+        ] {
+            let mut state = State::new(RegionId(0), 1);
+            let [first, second] = [1_000, 1_001].map(|now| {
+                let outcome = state.apply(now, Command::internal(key(1), op.clone()), &mut Vec::new());
+                assert!(makes_version(&op, &outcome), "{op:?}: {outcome:?}");
+                state.record(&key(1)).expect("written").version.sequence
+            });
+            assert!(second > first, "{op:?}");
+        }
+    }
+}
