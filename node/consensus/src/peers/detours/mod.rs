@@ -4,11 +4,12 @@
 //! numbers its frames to each peer, and keeps them until the answer to a probe says that they have arrived. If a probe
 //! stays unanswered, it sends them again through a node of a third region, and the peer drops what it has already. So a
 //! link that falls silent delays frames by a few round trips, and loses none. The direct way is probed meanwhile, and
-//! taken again as soon as it answers in time. `route` decides which way is taken, `message` is what goes over the wire.
+//! taken again once it answers steadily. `route` decides which way is taken, `message` is what goes over the wire.
 //!
 //! A detour has one stop. A peer that was started again may get a frame twice, as it does when a caller tries again.
 
 mod message;
+mod round_trip;
 mod route;
 #[cfg(test)]
 mod tests;

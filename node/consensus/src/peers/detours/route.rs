@@ -1,6 +1,6 @@
 //! Which way frames take to one peer, and which of them may have to be sent again. Times are in ms of the boot clock.
 
-use super::Message;
+use super::{Message, round_trip::RoundTrip};
 use crate::peers::Lane;
 use bytes::Bytes;
 use sojourn_core::NodeId;
@@ -9,14 +9,11 @@ use std::{collections::VecDeque, time::Duration};
 /// For how long a frame may be sent again: as long as TCP tries between regions.
 const KEPT_MS_MAX: u64 = 8_000;
 
-/// The round trip of a way that has not answered yet.
-const UNMEASURED_MS: u64 = 600;
-
-/// How much later than usual an answer may come, beside a quarter of the round trip.
-const SLACK_MS: u64 = 200;
-
 /// A link whose round trip is longer is of no use: calls between regions give up after two or three seconds.
 const USEFUL_MS_MAX: u64 = 2_000;
+
+/// How long a link that has failed must work before a detour is left for it. Otherwise each flap would stall all frames again.
+const HOLD_DOWN_MS: u64 = 5_000;
 
 /// A detour is worth telling of once it has lasted so long. A busy machine causes shorter ones.
 const LASTING_MS: u64 = 2_000;
@@ -61,9 +58,10 @@ pub struct Route {
     is_trusted: bool,
     /// When the latest probe was sent that it, or the one before it, has answered.
     answered_ms: Option<u64>,
-    /// The longest of the latest round trips.
-    direct_ms: u64,
-    detour_ms: u64,
+    direct: RoundTrip,
+    detour: RoundTrip,
+    /// Until then, the direct link is not preferred to a detour that works.
+    held_down_until_ms: u64,
     outgoing: [Outgoing; 2],
     /// The number of the last frame that has come, by lane.
     received: [u64; 2],
@@ -105,8 +103,9 @@ impl Route {
             taken_ms: 0,
             is_trusted: false,
             answered_ms: None,
-            direct_ms: UNMEASURED_MS,
-            detour_ms: UNMEASURED_MS,
+            direct: RoundTrip::default(),
+            detour: RoundTrip::default(),
+            held_down_until_ms: 0,
             outgoing: Lane::ALL.map(|_| Outgoing { kept: VecDeque::new(), first: random / 2 + 1, sent: 0 }),
             received: [0; 2],
             comes_directly: true,
@@ -157,13 +156,13 @@ impl Route {
 
     /// The way that is trusted, and how soon it should answer.
     pub fn trusted(&self) -> Option<(Way, Duration)> {
-        let round_trip_ms = if self.way == Way::Direct { self.direct_ms } else { self.detour_ms };
-        self.is_trusted.then(|| (self.way, Duration::from_millis(round_trip_ms + round_trip_ms / 4 + SLACK_MS)))
+        let round_trip = if self.way == Way::Direct { &self.direct } else { &self.detour };
+        self.is_trusted.then(|| (self.way, Duration::from_millis(round_trip.timeout_ms())))
     }
 
     /// The round trip, if the peer is reached directly.
     pub fn direct_ms(&self) -> Option<u64> {
-        (self.is_trusted && self.way == Way::Direct).then_some(self.direct_ms)
+        (self.is_trusted && self.way == Way::Direct).then_some(self.direct.usual_ms)
     }
 
     /// The node through which frames have gone for a while.
@@ -203,16 +202,24 @@ impl Route {
                 outgoing.drop_first(more + 1);
             }
         }
-        // An answer that a cut has held back says little of the distance.
-        let known_ms = if way == Way::Direct { &mut self.direct_ms } else { &mut self.detour_ms };
-        *known_ms = now_ms.saturating_sub(sent_ms).clamp(*known_ms * 3 / 4, *known_ms * 2 + SLACK_MS);
-        if way == Way::Direct && now_ms <= sent_ms.saturating_add(USEFUL_MS_MAX) || !self.is_trusted {
+        let round_trip = if way == Way::Direct { &mut self.direct } else { &mut self.detour };
+        round_trip.note(sent_ms, now_ms);
+        if way != Way::Direct && way == self.way && self.has_only_direct_failed(now_ms) {
+            self.held_down_until_ms = now_ms + HOLD_DOWN_MS;
+        }
+        let is_usable = now_ms <= sent_ms.saturating_add(USEFUL_MS_MAX) && now_ms >= self.held_down_until_ms;
+        if way == Way::Direct && is_usable || !self.is_trusted {
             self.take(way, now_ms);
         }
         if way == self.way {
             self.is_mirrored = false;
             (self.is_trusted, self.answered_ms) = (true, self.answered_ms.max(Some(sent_ms.min(now_ms))));
         }
+    }
+
+    /// Whether an answer over the detour speaks against the direct link. After all ways were down, either may answer first.
+    fn has_only_direct_failed(&self, now_ms: u64) -> bool {
+        self.is_mirrored || self.is_trusted && now_ms > self.direct.heard_ms + self.detour.timeout_ms()
     }
 
     /// Whether a probe was answered that was sent at that time or later.

@@ -100,9 +100,23 @@ async fn calls_go_around_a_cut_and_directly_again_after_it() {
             assert_eq!(call(&na, &eu).await.map(|took| (took.as_millis() + 20) / 40), Ok(4));
         }
         network.heal();
-        sleep(Duration::from_secs(1)).await;
+        sleep(Duration::from_secs(6)).await;
         assert_eq!(call(&eu, &na).await.map(|took| (took.as_millis() + 20) / 40), Ok(2));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flapping_link_stalls_calls_only_once() {
+    let (network, [na, eu, _apac]) = world(&[]).await;
+    let calls = (0..300).map(async |number| {
+        sleep(Duration::from_millis(100) * number).await;
+        let is_cut = number % 25 < 17;
+        network.hush(na.id, eu.id, is_cut);
+        network.hush(eu.id, na.id, is_cut);
+        call(&na, &eu).await.expect("an answer")
+    });
+    let longest = futures::future::join_all(calls).await.into_iter().skip(10).max();
+    assert!(longest < Some(Duration::from_millis(200)), "{longest:?}");
 }
 
 #[test]
