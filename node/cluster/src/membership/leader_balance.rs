@@ -121,7 +121,10 @@ impl Balance {
             node.ready && !node.is_corrupt && node.clock_ahead_ms.is_some_and(|ahead_ms| !is_off(ahead_ms))
         };
         let ready = |id: &NodeId| status.members.get(id).and_then(|m| m.node.as_ref()).is_some_and(may_lead);
-        elsewhere(&members().map(|member| member.id).filter(ready).collect())
+        let (shard, to) = elsewhere(&members().map(|member| member.id).filter(ready).collect())?;
+        // It would refuse all requests.
+        let lacks_lease = |id: &NodeId| Some(status.members.get(id)?.node.as_ref()?.lacks_lease);
+        (!lacks_lease(&to)? || lacks_lease(&self.host.options.node)?).then_some((shard, to))
     }
 
     async fn give(&mut self, shard: ShardId, to: NodeId) {

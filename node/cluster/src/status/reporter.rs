@@ -182,6 +182,7 @@ impl Reporter {
     pub fn node_status(&self) -> NodeStatus {
         let (log, room_bytes) = (self.log.statistics(), self.log.room_bytes());
         let shards = self.host.shards.all();
+        let lacks_lease = shards.iter().any(|(_, held)| !held.group.machine().vouches(&self.host.leases));
         let shards = shards.iter().map(|(shard, held)| (GroupName::Shard(*shard), held.group.figures()));
         let system = (GroupName::System, self.host.system.figures());
         let Load { busy_permille, advice } = *self.load.lock();
@@ -206,6 +207,7 @@ impl Reporter {
             says_secret_before: self.has_secret_before.load(Ordering::Relaxed),
             is_corrupt: self.host.env.corruption.reason().is_some(),
             stop_intent: self.stop_intent.get(&self.host.env),
+            lacks_lease,
         }
     }
 

@@ -33,6 +33,8 @@ pub struct NodeStatus {
     pub is_corrupt: bool,
     /// Whether it is about to stop.
     pub stop_intent: StopIntent,
+    /// Whether it lacks a region lease that a leader of one of its shards needs, as just after a start or a pause.
+    pub lacks_lease: bool,
 }
 
 /// The figures of a node's log that matter to operators.
@@ -102,6 +104,7 @@ wire_struct!(NodeStatus {
     @7 says_secret_before,
     @12 is_corrupt,
     @12 stop_intent,
+    @13 lacks_lease,
 });
 wire_struct!(LogFigures { room_bytes, space_refused, segments, queue_bytes, syncs_total, written_bytes_total });
 wire_enum!(StopIntent { 0 => None, 1 => Waiting, 2 => Reserved });
