@@ -44,7 +44,7 @@ impl Outages {
         if home.handover().is_some() {
             return !world.is_heirless(home) && self.changed_within(world, FAILOVER_MAX);
         }
-        let silent = silent_after(world)..Duration::from_millis(world.failover.lease_ms) + FAILOVER_MAX;
+        let silent = silent_after(world, directory)..Duration::from_millis(world.failover.lease_ms) + FAILOVER_MAX;
         let is_lost = |primary: RegionId| {
             silent.contains(&directory.silent_nodes.silence_of(primary)) && world.is_automatic(primary)
         };
@@ -63,15 +63,16 @@ impl Outages {
     }
 }
 
-fn silent_after(world: &ControlState) -> Duration {
-    Duration::from_millis(renewal_ms(world.failover.lease_ms)) + LATE_MAX
+/// It outlasts the start of a relay: the timeout of a probe, and the longer way.
+fn silent_after(world: &ControlState, directory: &RegionDirectory) -> Duration {
+    Duration::from_millis(renewal_ms(world.failover.lease_ms)) + LATE_MAX.max(directory.round_trip() * 9 / 4)
 }
 
 /// Whether a region is not known to be silent, and would be failed over if it were.
 pub(super) fn seems_healthy(region: RegionId, world: &ControlState, directory: &RegionDirectory) -> bool {
     world.has_grantors()
         && world.is_automatic(region)
-        && directory.silent_nodes.silence_of(region) < silent_after(world)
+        && directory.silent_nodes.silence_of(region) < silent_after(world, directory)
 }
 
 /// Whether a region has only just fallen silent. Its key leases are waited out, even if it is nobody's primary, as when it flaps.
@@ -88,12 +89,12 @@ pub(super) fn blocks_lookups(region: RegionId, world: &ControlState, directory: 
 fn fell_silent_within(time: Duration, region: RegionId, world: &ControlState, directory: &RegionDirectory) -> bool {
     world.has_grantors()
         && world.is_automatic(region)
-        && (silent_after(world)..time).contains(&directory.silent_nodes.silence_of(region))
+        && (silent_after(world, directory)..time).contains(&directory.silent_nodes.silence_of(region))
 }
 
 /// Whether most nodes of a home region's primary are down or stalled. It may still answer, so only shared connections avoid it.
 pub(super) fn cannot_commit(home: &Region, world: &ControlState, directory: &RegionDirectory) -> bool {
-    let (contacts, late) = (&directory.silent_nodes, silent_after(world));
+    let (contacts, late) = (&directory.silent_nodes, silent_after(world, directory));
     // Only grantors are heard regularly.
     let is_down = |node: &NodeId| {
         contacts.is_stalled(*node) || world.grantors.nodes.contains(node) && contacts.silence_of_node(*node) > late

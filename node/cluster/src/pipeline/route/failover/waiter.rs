@@ -8,7 +8,7 @@ use crate::{
     backend::{Unavailable, failover_wait::FailoverWait},
     rpc::directory::RegionDirectory,
 };
-use sojourn_core::{Key, Record, RegionId, ShardId};
+use sojourn_core::{Key, Record, RegionId, ShardId, control::Phase};
 use std::{
     mem::{Discriminant, discriminant},
     sync::Arc,
@@ -138,6 +138,16 @@ impl<'a> Waiter<'a> {
             Unavailable::HomeAway { region, .. } => {
                 is_recent && seems_healthy(RegionId(region), &world, self.directory) && self.any_outage().is_none()
             }
+            // A node may become a shard's leader just before it gets its lease.
+            Unavailable::NotActing { region, .. } => {
+                let region = RegionId(region);
+                is_recent
+                    && world.regions.get(&region).is_some_and(|home| home.phase == Phase::Serving)
+                    && seems_healthy(region, &world, self.directory)
+                    && self.directory.silent_nodes.hears_any()
+                    && self.any_outage().is_none()
+                    && !self.holds_up_others()
+            }
             // A region that has returned confirms nothing while it reconciles, and may be the only other one.
             Unavailable::NotCopied { .. } => {
                 let is_reconciling = world.members().any(|region| region.diverged && !region.away);
@@ -180,14 +190,18 @@ impl<'a> Waiter<'a> {
     }
 
     fn is_impatient(&self) -> bool {
-        self.connection.is_shared() && self.connection.has_given_up()
+        self.connection.is_shared() && self.connection.has_given_up() && !self.is_failing_back()
     }
 
     /// A failback takes only a few round trips, and fails nobody.
+    fn is_failing_back(&self) -> bool {
+        self.route.host.world().is_some_and(|world| world.is_failing_back())
+    }
+
     fn holds_up_others(&self) -> bool {
         self.connection.is_shared()
             && (self.began.elapsed() > self.usual_time_max() || self.is_impatient() && self.is_blocked_lookup())
-            && !self.route.host.world().is_some_and(|world| world.is_failing_back())
+            && !self.is_failing_back()
     }
 
     /// Whether the keys are unknown here, and their lookup waits for a silent region.
