@@ -19,8 +19,11 @@ const MOVE_COMMIT: Duration = Duration::from_millis(200);
 /// One shard election.
 const ELECTION: Duration = seconds(2);
 
-/// How soon all nodes relay around a cut link.
-const RELAYED: Duration = seconds(1);
+/// How soon all nodes relay around a cut link, beside three round trips.
+const RELAYED: Duration = Duration::from_millis(500);
+
+/// With a longer round trip, a reader's lease can end before its renewal arrives.
+const RENEWED_IN_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// For how long writes are still sent to a region that has failed.
 const NOTICED: Duration = Duration::from_millis(1_300);
@@ -81,8 +84,8 @@ fn round_trip(scenario: &Scenario, request: &Request) -> Duration {
     let is_delayed = scenario.outage_before(request.ended).is_some_and(is_delayed);
     match scenario.fault {
         Fault::DelayJump if is_delayed => 2 * (JITTER + DELAY_MAX),
-        // Broken connections take a while to be opened again.
-        Fault::LinkCut | Fault::LinkCutOneWay if request.ended > scenario.fault_at => 4 * (JITTER + scenario.delay),
+        // The relay is kept for some seconds after the link has healed.
+        fault if fault.is_of_one_link() && request.ended > scenario.fault_at => 4 * (JITTER + scenario.delay),
         _ => 2 * (JITTER + scenario.delay),
     }
 }
@@ -94,13 +97,7 @@ fn allowance(scenario: &Scenario, request: &Request, exposure: Exposure, outage:
         (Fault::DelayJump, _) => {
             Allowance { round_trips: request.may_use_replicas(scenario).into(), ..Allowance::default() }
         }
-        (Fault::LinkCut | Fault::LinkCutOneWay, _) => {
-            let round_trips =
-                u32::from(request.may_use_replicas(scenario) && request.sent < outage.start + 2 * RELAYED);
-            let is_local = round_trips + request.round_trips(scenario) == 0;
-            let wait = if is_local { Duration::ZERO } else { left_until(outage.start + RELAYED) };
-            Allowance { round_trips, wait, error: false }
-        }
+        (fault, _) if fault.is_of_one_link() => of_cut_link(scenario, request, outage),
         // A new leader or primary recalls all read leases.
         _ if exposure == Exposure::Unrelated => {
             let is_leased = request.operation == Operation::RepeatedRead && scenario.consistency == Consistency::Strong;
@@ -124,6 +121,17 @@ fn allowance(scenario: &Scenario, request: &Request, exposure: Exposure, outage:
             error: request.failed_with("NOREPLICAS") || request.is_multiplexed && exposure != Exposure::Inside,
         },
     }
+}
+
+fn of_cut_link(scenario: &Scenario, request: &Request, outage: &Range<Duration>) -> Allowance {
+    let relayed = RELAYED + 6 * scenario.delay;
+    // Cuts that are too brief to start a lasting relay each cost the same wait.
+    let cut = if scenario.fault == Fault::LinkFlapping { request.first_in_line } else { outage.start };
+    let are_replicas_late = request.sent < cut + 2 * relayed || round_trip(scenario, request) > RENEWED_IN_TIME_MAX;
+    let round_trips = u32::from(request.may_use_replicas(scenario) && are_replicas_late);
+    let is_local = round_trips + request.round_trips(scenario) == 0;
+    let wait = if is_local { Duration::ZERO } else { (cut + relayed).saturating_sub(request.first_in_line) };
+    Allowance { round_trips, wait, error: false }
 }
 
 fn of_lost_region(

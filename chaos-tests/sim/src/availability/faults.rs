@@ -38,11 +38,14 @@ async fn begin(run: &Run, until: Duration) {
         Fault::DelayJump => run.cluster.set_delay(DELAY_MAX),
         Fault::BriefPause | Fault::RegionFrozen => machines.for_each(|machine| region.stop(machine, true)),
         Fault::BriefPartition | Fault::RegionPartitioned => partition(run),
-        Fault::LinkCut | Fault::LinkCutOneWay => {
-            let (from, to) = (run.scenario.victim.region, run.scenario.healthy_region());
-            cut(run, from, to);
-            if run.scenario.fault == Fault::LinkCut {
-                cut(run, to, from);
+        Fault::LinkCut => cut_link(run, run.scenario.healthy_region()),
+        Fault::LinkCutOneWay => cut(run, run.scenario.victim.region, run.scenario.healthy_region()),
+        Fault::LinkFlapping => {
+            while run.now() < until {
+                cut_link(run, run.scenario.healthy_region());
+                run.pause(500..2_500).await;
+                run.cluster.wan.heal();
+                run.pause(100..2_000).await;
             }
         }
         Fault::RegionKilled | Fault::RegionReturns | Fault::SecondDeath | Fault::ShorterLease => {
@@ -73,11 +76,13 @@ async fn begin(run: &Run, until: Duration) {
 }
 
 fn partition(run: &Run) {
-    let region = run.scenario.victim.region;
-    for other in (0..REGIONS.len()).filter(|other| *other != region) {
-        cut(run, region, other);
-        cut(run, other, region);
-    }
+    (0..REGIONS.len()).filter(|other| *other != run.scenario.victim.region).for_each(|other| cut_link(run, other));
+}
+
+/// Cuts the link between the victim's region and another.
+fn cut_link(run: &Run, other: usize) {
+    cut(run, run.scenario.victim.region, other);
+    cut(run, other, run.scenario.victim.region);
 }
 
 /// Cuts one direction of a link. Silently, as on the internet: no connection is reset.

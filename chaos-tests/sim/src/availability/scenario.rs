@@ -52,6 +52,8 @@ pub enum Fault {
     LinkCut,
     /// The same in one direction.
     LinkCutOneWay,
+    /// The same link is cut and healed every few seconds.
+    LinkFlapping,
 }
 
 impl Fault {
@@ -59,7 +61,8 @@ impl Fault {
     pub fn failover_within(self) -> Option<Duration> {
         match self {
             Self::None | Self::NodeKilled | Self::NodeFrozen | Self::DelayJump => None,
-            Self::BriefPause | Self::BriefPartition | Self::LinkCut | Self::LinkCutOneWay => None,
+            Self::BriefPause | Self::BriefPartition => None,
+            Self::LinkCut | Self::LinkCutOneWay | Self::LinkFlapping => None,
             Self::RegionKilled | Self::RegionFrozen | Self::RegionPartitioned => Some(seconds(5)),
             Self::RegionReturns | Self::SecondDeath | Self::ShorterLease => Some(seconds(5)),
             Self::NoQuorum | Self::StalledDisks => Some(seconds(15)),
@@ -70,6 +73,10 @@ impl Fault {
     /// Whether the region still answers, at least at times, but cannot be used.
     pub fn is_partial(self) -> bool {
         matches!(self, Self::NoQuorum | Self::StalledDisks | Self::Flapping)
+    }
+
+    pub fn is_of_one_link(self) -> bool {
+        matches!(self, Self::LinkCut | Self::LinkCutOneWay | Self::LinkFlapping)
     }
 
     pub fn is_of_one_node(self) -> bool {
@@ -124,7 +131,11 @@ impl Scenario {
                 _ => Consistency::Strong,
             },
             is_ack_geo: rng.random_ratio(1, 5),
-            delay: Duration::from_millis(if fault.is_of_one_node() && rng.random() { 250 } else { 80 }),
+            delay: Duration::from_millis(match fault {
+                _ if fault.is_of_one_node() && rng.random() => 250,
+                _ if fault.is_of_one_link() && rng.random() => 150,
+                _ => 80,
+            }),
             shards: rng.random_range(1..=2),
             fault,
             fault_at: Duration::from_millis(rng.random_range(8_000..12_000)),
@@ -142,7 +153,7 @@ impl Scenario {
             Fault::NodeKilled | Fault::NodeFrozen => (&[(0, NEVER)], 25),
             Fault::DelayJump | Fault::LinkCut | Fault::LinkCutOneWay => (&[(0, 20)], 25),
             Fault::BriefPause | Fault::BriefPartition => (&[(0, 2)], 15),
-            Fault::Flapping => (&[(0, 70)], 70),
+            Fault::Flapping | Fault::LinkFlapping => (&[(0, 70)], 70),
             Fault::RegionReturns => (&[(0, 20)], 160),
             Fault::SecondDeath => (&[(0, 20), (35, NEVER)], 50),
             _lasting if self.heals => (&[(0, 30)], 50),

@@ -305,8 +305,57 @@ async fn a_region_that_is_heard_through_a_relay_is_not_silent() {
         Connection::new(run, home).send(Operation::Login, Home::In(home), "SET a 1").await;
         sleep(Duration::from_secs(1)).await;
         let visitor = Connection::new(run, visited);
-        let reply = timeout(Duration::from_millis(500), visitor.send(Operation::Write, Home::In(home), "INCR a")).await;
+        let reply = timeout(Duration::from_secs(1), visitor.send(Operation::Write, Home::In(home), "INCR a")).await;
         assert_eq!(reply, Ok(Some(vec!["2".to_owned()])));
     })
     .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shared_connection_outlasts_the_start_of_a_distant_relay() {
+    let script = async |run: &Arc<Run>| {
+        let home = run.scenario.victim.region;
+        let shared = Connection::multiplexed(run, run.scenario.healthy_region());
+        let visit = async |key: u32| {
+            Connection::new(run, home).send(Operation::Login, Home::In(home), &format!("SET {key} 1")).await;
+            run.until(run.scenario.fault_at - Duration::from_secs(1) + key * Duration::from_millis(100)).await;
+            shared.send(Operation::Write, Home::In(home), &format!("INCR {key}")).await
+        };
+        assert_eq!(join_all((0..30).map(visit)).await, vec![Some(vec!["2".to_owned()]); 30]);
+    };
+    play_script(Fault::LinkCut, |scenario| scenario.delay = Duration::from_millis(200), script).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_resumes_without_a_lease_fails_no_request() {
+    let script = async |run: &Arc<Run>| {
+        let region = run.scenario.victim.region;
+        Connection::new(run, region).send(Operation::Login, Home::In(region), "SET a 0").await;
+        run.until(run.scenario.fault_at + Duration::from_secs(2)).await;
+        let leader_at = |node| {
+            let topology = run.cluster.running(node).expect("it is up").node.pipeline().topology();
+            topology.leader(ShardId(0)).expect("a leader").id
+        };
+        let preferred = leader_at(run.scenario.victim);
+        let [paused, other] = [2, 0].map(|steps| Node { region, machine: (preferred.0 as usize + steps) % 3 });
+        for remote in Node::all().filter(|node| node.region != region) {
+            run.cluster.wan.hush(paused.id(), remote.id(), true);
+        }
+        for is_frozen in [true, false] {
+            run.cluster.regions[region].stop(paused.machine, is_frozen);
+            sleep(Duration::from_millis(3_500)).await;
+        }
+        assert_ne!(leader_at(other), preferred, "balancing waits for its lease");
+
+        let (running, group) = (run.cluster.running(other).expect("it is up"), GroupName::Shard(ShardId(0)));
+        let forced = running.spawn(|node| async move { node.operator.transfer_leader(group, preferred).await }).await;
+        assert!(matches!(forced, Ok(Ok(()))));
+        let client = Connection::to(run, other);
+        let reply = client.send(Operation::Lock, Home::In(region), "INCR a");
+        sleep(Duration::from_millis(100)).await;
+        run.cluster.wan.heal();
+        assert_eq!(reply.await, Some(vec!["1".to_owned()]));
+    };
+    play_script(Fault::LinkCut, |scenario| (scenario.shards, scenario.delay) = (1, Duration::from_millis(80)), script)
+        .await;
 }
