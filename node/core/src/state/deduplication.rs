@@ -63,7 +63,7 @@ pub struct Remembered {
     pub holds: HeldKeys,
 }
 
-/// See [`Remembered::holds`].
+/// See `Remembered::holds`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum HeldKeys {
     /// All of the answer's slot.
