@@ -273,12 +273,14 @@ impl Tracking {
         self.table.lock().drop_everything();
     }
 
-    /// Does that if a shard or an area is not heard of any more.
+    /// Does that if a shard, a region or an area is not heard of any more.
     pub fn check(&self, backend: &dyn Backend) {
         let (topology, horizon) = (backend.topology(), Horizon::version(backend));
+        let is_followed = |shard: &&ShardId| is_heard(&topology, **shard) && !backend.is_isolated(**shard);
+        let followed: BTreeSet<ShardId> = topology.shards.keys().filter(is_followed).copied().collect();
         let mut table = self.table.lock();
         let has_shrunk = table.horizon.replace(horizon).is_some_and(|before| before != horizon);
-        if has_shrunk || table.shards.iter().any(|shard| !is_heard(&topology, *shard)) {
+        if has_shrunk || !table.shards.is_subset(&followed) {
             return table.drop_everything();
         }
         // They have begun before their namespace had to stay.

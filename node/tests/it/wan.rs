@@ -17,6 +17,7 @@ fn a_delayed_world_replicates_and_a_cut_one_says_what_it_cannot_know() {
 
     what_is_new_is_asked_for_and_then_copied(&world);
     figures_tell_how_far_copies_are_behind(&world, true);
+    a_partition_invalidates_client_caches(&world);
     what_is_cut_is_unavailable_until_it_is_healed(&world);
     cut_one_way_no_copy_answers_either(&world);
     broken_connections_are_opened_again(&world);
@@ -89,6 +90,17 @@ fn what_is_cut_is_unavailable_until_it_is_healed(world: &Cluster) {
     figures_tell_how_far_copies_are_behind(world, false);
     world.dev(&["wan", "heal"]).prints(0, &["no link is partitioned"]);
     until("the copy has followed", || is_answered_nearby(world, "GET sess:1", "third"));
+}
+
+/// Otherwise the application in eu would keep a user logged in who has logged out in na.
+fn a_partition_invalidates_client_caches(world: &Cluster) {
+    until("the last write has arrived", || is_answered_nearby(world, "GET sess:1", "second"));
+    let mut caching = world.send(EU, "HELLO 3\r\nCLIENT TRACKING ON\r\nGET sess:1\r\n");
+    assert!(caching.any(|line| line == "second"));
+    world.dev(&["wan", "cut", "na-eu"]).done();
+    assert_eq!(Vec::from_iter(caching.take(4)), [">2", "$10", "invalidate", "_"]);
+    world.dev(&["wan", "heal"]).done();
+    until("the copy answers again", || is_answered_nearby(world, "GET sess:1", "second"));
 }
 
 fn cut_one_way_no_copy_answers_either(world: &Cluster) {

@@ -411,6 +411,12 @@ pub trait Backend: Send + Sync + 'static {
     /// it lagged.
     fn subscribe(&self) -> broadcast::Receiver<Arc<Notice>>;
 
+    /// Whether a shard's sessions may be changing without a [`Notice`] here: this node has lost contact with the shard's quorum or
+    /// with a region that serves sessions, or its region's lease has expired.
+    fn is_isolated(&self, _shard: ShardId) -> bool {
+        false
+    }
+
     /// Sends a message to the subscribers at all nodes, at most once; the message is not stored.
     fn publish(&self, namespace: NamespaceId, channel: bytes::Bytes, message: bytes::Bytes);
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod clocks;
 mod erasure;
+mod isolation;
 pub mod led_shards;
 pub(crate) mod options;
 pub mod storage;

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use sojourn_consensus::shard::Notice;
 use sojourn_core::{
-    Answer, Command, Fields, Key, Kind, NamespaceId, Outcome, RegionId, Slot, Stamp,
+    Answer, Command, Fields, Key, Kind, NamespaceId, Outcome, RegionId, ShardId, Slot, Stamp,
     control::ControlState,
     region::{RegionCommand, RegionOutcome, RegionState},
 };
@@ -116,6 +116,10 @@ impl Backend for Pipeline {
 
     fn world(&self) -> Option<Arc<ControlState>> {
         self.codec.store.world()
+    }
+
+    fn is_isolated(&self, shard: ShardId) -> bool {
+        self.codec.store.is_isolated(shard)
     }
 
     fn silent_within_ms(&self, regions: &[RegionId]) -> Option<u64> {

@@ -185,6 +185,10 @@ impl Backend for Store {
         self.host.world()
     }
 
+    fn is_isolated(&self, shard: ShardId) -> bool {
+        self.host.is_isolated(shard)
+    }
+
     fn silent_within_ms(&self, regions: &[RegionId]) -> Option<u64> {
         let router = self.host.router.get()?;
         let world = router.world.borrow();
