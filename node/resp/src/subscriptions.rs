@@ -250,6 +250,11 @@ fn push_to_all(subscribers: &Subscribers, push: Push) {
 
 async fn listen(hub: Arc<Hub>, backend: Arc<dyn Backend>, mut notices: broadcast::Receiver<Arc<Notice>>) {
     let mut looks = tokio::time::interval(LOOK_EVERY);
+    let mut replication_checks = std::pin::pin!(async {
+        loop {
+            tokio::join!(hub.tracking.check_replication(&*backend), tokio::time::sleep(LOOK_EVERY));
+        }
+    });
     while hub.is_wanted() {
         let notice = tokio::select! {
             biased;
@@ -257,6 +262,7 @@ async fn listen(hub: Arc<Hub>, backend: Arc<dyn Backend>, mut notices: broadcast
                 hub.tracking.check(&*backend);
                 continue;
             }
+            never = &mut replication_checks => never,
             notice = notices.recv() => notice,
         };
         match notice {

@@ -18,6 +18,7 @@
 
 use super::clients::{Client, Push};
 use bytes::Bytes;
+use futures::future::join_all;
 use parking_lot::Mutex;
 use sojourn_cluster::{
     api::Horizon,
@@ -273,14 +274,12 @@ impl Tracking {
         self.table.lock().drop_everything();
     }
 
-    /// Does that if a shard, a region or an area is not heard of any more.
+    /// Does that if a shard or an area is not heard of any more.
     pub fn check(&self, backend: &dyn Backend) {
         let (topology, horizon) = (backend.topology(), Horizon::version(backend));
-        let is_followed = |shard: &&ShardId| is_heard(&topology, **shard) && !backend.is_isolated(**shard);
-        let followed: BTreeSet<ShardId> = topology.shards.keys().filter(is_followed).copied().collect();
         let mut table = self.table.lock();
         let has_shrunk = table.horizon.replace(horizon).is_some_and(|before| before != horizon);
-        if has_shrunk || !table.shards.is_subset(&followed) {
+        if has_shrunk || table.shards.iter().any(|shard| !is_heard(&topology, *shard)) {
             return table.drop_everything();
         }
         // They have begun before their namespace had to stay.
@@ -288,6 +287,15 @@ impl Tracking {
             if broadcast.as_ref().is_some_and(|(namespace, _)| Horizon::of(backend, *namespace).is_some()) {
                 client.push(&invalid(None));
             }
+        }
+    }
+
+    /// Lets all clients drop everything if a partition or replication lag keeps changes from this node. May take seconds.
+    pub async fn check_replication(&self, backend: &dyn Backend) {
+        let holding = backend.topology().holding();
+        let tracked = &self.table.lock().shards & &holding;
+        if join_all(tracked.into_iter().map(|shard| backend.is_isolated(shard))).await.contains(&true) {
+            self.drop_everything();
         }
     }
 

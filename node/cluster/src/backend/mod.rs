@@ -411,10 +411,10 @@ pub trait Backend: Send + Sync + 'static {
     /// it lagged.
     fn subscribe(&self) -> broadcast::Receiver<Arc<Notice>>;
 
-    /// Whether a shard's sessions may be changing without a [`Notice`] here: this node has lost contact with the shard's quorum or
-    /// with a region that serves sessions, or its region's lease has expired.
-    fn is_isolated(&self, _shard: ShardId) -> bool {
-        false
+    /// Whether a shard's sessions may be changing without a [`Notice`] here: for two seconds, this node could not confirm that its
+    /// replica follows the shard's leader and all other primaries. Only for shards that hold slots.
+    fn is_isolated(&self, _shard: ShardId) -> BoxFuture<'static, bool> {
+        Box::pin(std::future::ready(false))
     }
 
     /// Sends a message to the subscribers at all nodes, at most once; the message is not stored.

@@ -4,7 +4,10 @@
 //! the acting primary only after it has reconciled its writes, so at first that is everything written during the outage.
 
 use super::{FIGURES_TIMEOUT, member::ControlMember, not_agreed::NotAgreed, surveys::ask_for_survey, undone::Undone};
-use crate::controller::{Controller, Next, Schedule, StepResult};
+use crate::{
+    controller::{Controller, Next, Schedule, StepResult},
+    pipeline::shard_report::follows_within,
+};
 use sojourn_core::{
     RegionId, ShardId,
     control::{ControlCommand, ControlState, Phase},
@@ -122,13 +125,7 @@ fn acting_primaries(state: &ControlState, region: RegionId) -> BTreeSet<RegionId
 }
 
 fn is_caught_up(shards: &BTreeMap<ShardId, ShardReport>, primaries: &BTreeSet<RegionId>) -> bool {
-    shards.values().all(|shard| primaries.iter().all(|primary| follows_closely(shard, *primary)))
-}
-
-fn follows_closely(shard: &ShardReport, primary: RegionId) -> bool {
-    let shared = shard.followed.iter().filter(|(source, progress)| source.region == primary && progress.shares_slots());
-    let ages_ms = Vec::from_iter(shared.map(|(source, _)| shard.ages_ms.get(source)));
-    !ages_ms.is_empty() && ages_ms.into_iter().all(|age_ms| age_ms.is_some_and(|ms| *ms <= LAG_MS_MAX))
+    shards.values().all(|shard| primaries.iter().all(|primary| follows_within(shard, *primary, LAG_MS_MAX)))
 }
 
 #[cfg(test)]

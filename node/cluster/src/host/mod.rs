@@ -2,7 +2,6 @@
 
 pub(crate) mod clocks;
 mod erasure;
-mod isolation;
 pub mod led_shards;
 pub(crate) mod options;
 pub mod storage;

@@ -118,7 +118,7 @@ impl Backend for Pipeline {
         self.codec.store.world()
     }
 
-    fn is_isolated(&self, shard: ShardId) -> bool {
+    fn is_isolated(&self, shard: ShardId) -> BoxFuture<'static, bool> {
         self.codec.store.is_isolated(shard)
     }
 

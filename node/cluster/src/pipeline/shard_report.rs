@@ -5,13 +5,20 @@ use super::store::Store;
 use crate::{rpc::local, shards::Shard};
 use futures::future::try_join_all;
 use sojourn_consensus::shard::{Leases, WriteError};
-use sojourn_core::{ShardId, Stamp};
+use sojourn_core::{RegionId, ShardId, Stamp};
 use std::{collections::BTreeMap, time::Duration};
 
 pub use sojourn_core::duties::{SessionsByHome, ShardReport};
 
 /// How long a leader may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Whether a shard has all changes of another region, except those of the last `lag_ms`.
+pub(crate) fn follows_within(shard: &ShardReport, primary: RegionId, lag_ms: u64) -> bool {
+    let shared = shard.followed.iter().filter(|(source, progress)| source.region == primary && progress.shares_slots());
+    let ages_ms = Vec::from_iter(shared.map(|(source, _)| shard.ages_ms.get(source)));
+    !ages_ms.is_empty() && ages_ms.into_iter().all(|age_ms| age_ms.is_some_and(|ms| *ms <= lag_ms))
+}
 
 impl Shard {
     fn report(&self, now: Stamp, leases: &Leases) -> ShardReport {
@@ -47,7 +54,7 @@ impl Store {
         Ok(try_join_all(asked).await?.into_iter().collect())
     }
 
-    async fn ask_report(&self, shard: ShardId) -> Result<ShardReport, WriteError> {
+    pub(super) async fn ask_report(&self, shard: ShardId) -> Result<ShardReport, WriteError> {
         let lead = self.route.find_leader(shard).await.ok_or(WriteError::NotLeader)?;
         if lead.node == self.host.options.node {
             return self.report_here(shard).await;

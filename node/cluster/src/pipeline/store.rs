@@ -185,8 +185,8 @@ impl Backend for Store {
         self.host.world()
     }
 
-    fn is_isolated(&self, shard: ShardId) -> bool {
-        self.host.is_isolated(shard)
+    fn is_isolated(&self, shard: ShardId) -> BoxFuture<'static, bool> {
+        Box::pin(self.clone().check_isolation(shard))
     }
 
     fn silent_within_ms(&self, regions: &[RegionId]) -> Option<u64> {

@@ -5,7 +5,7 @@ use super::*;
 #[tokio::test(start_paused = true)]
 async fn partitioned_leaders_and_followers_are_isolated_until_the_partition_heals() {
     let world = World::balanced(75).await;
-    let isolated = || Vec::from_iter((1..=3).filter(|node| world.node(*node).store.is_isolated(ShardId(0))));
+    let isolated = || futures::future::join_all((1..=3).map(|node| world.node(node).store.is_isolated(ShardId(0))));
     for node in 1..=3 {
         let partition = |is_cut| {
             for other in (1..=3).filter(|other| *other != node) {
@@ -15,9 +15,9 @@ async fn partitioned_leaders_and_followers_are_isolated_until_the_partition_heal
         };
         partition(true);
         tokio::time::sleep(Duration::from_secs(3)).await;
-        assert_eq!(isolated(), [node]);
+        assert_eq!(isolated().await, [1, 2, 3].map(|other| other == node));
         partition(false);
         tokio::time::sleep(Duration::from_secs(30)).await;
-        assert!(isolated().is_empty(), "{:?}", isolated());
+        assert_eq!(isolated().await, [false; 3]);
     }
 }

@@ -9,7 +9,10 @@ use sojourn_core::{
     policy::{FieldsFormat, Policy},
     region::DEFAULT_NAMESPACE,
 };
-use sojourn_test_kit::{cluster::in_process::Region, eventually};
+use sojourn_test_kit::{
+    cluster::{eu, in_process::Region},
+    eventually, until_seen,
+};
 use std::time::{Duration, Instant};
 
 const SILENCE: Duration = Duration::from_millis(100);
@@ -245,4 +248,20 @@ async fn tracking_is_described_as_redis_does() {
     }
     both.assert_same();
     region.stop().await;
+}
+
+/// Its last node still answers, but cannot send the logouts that the region has acknowledged.
+#[test]
+fn caches_are_invalidated_while_another_region_has_no_quorum() {
+    let world = crate::spec("na,eu", 3).dev();
+    let lines = until_seen("all replicas run", || {
+        let mut lines = world.send(eu(0), "HELLO 3\r\nCLIENT TRACKING ON BCAST\r\n");
+        let reply = lines.find(|line| line.starts_with(['+', '-'])).expect("a reply");
+        if reply == "+OK" { Ok(lines) } else { Err(reply) }
+    });
+    for node in ["na-1", "na-2"] {
+        world.dev(&["kill", node]).done();
+    }
+    // One could be due to a leader change.
+    assert_eq!(Vec::from_iter(lines.take(12)), [">2", "$10", "invalidate", "_"].repeat(3));
 }
