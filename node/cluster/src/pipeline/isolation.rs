@@ -27,7 +27,8 @@ impl Store {
                     None => sleep(RETRY_AFTER).await,
                 }
             };
-            while replica.group.machine().applied().unwrap_or(0) < index {
+            // Unlike `applied`, the feed counts the empty entry of a new leader.
+            while replica.group.machine().feed_end().index < index {
                 sleep(RETRY_AFTER).await;
             }
         };
