@@ -542,7 +542,7 @@ spec:
               sojourn/region: na
       containers:
         - name: sojourn
-          image: "sojourn:0.5.0"
+          image: "sojourn:0.6.0"
           imagePullPolicy: IfNotPresent
           args: [serve, --node-data-dir, /var/lib/sojourn, --config, /etc/sojourn/configuration/$(POD_NAME).toml]
           env:
@@ -684,7 +684,7 @@ spec:
               sojourn/region: eu
       containers:
         - name: sojourn
-          image: "sojourn:0.5.0"
+          image: "sojourn:0.6.0"
           imagePullPolicy: IfNotPresent
           args: [serve, --node-data-dir, /var/lib/sojourn, --config, /etc/sojourn/configuration/$(POD_NAME).toml]
           env:
@@ -826,7 +826,7 @@ spec:
               sojourn/region: apac
       containers:
         - name: sojourn
-          image: "sojourn:0.5.0"
+          image: "sojourn:0.6.0"
           imagePullPolicy: IfNotPresent
           args: [serve, --node-data-dir, /var/lib/sojourn, --config, /etc/sojourn/configuration/$(POD_NAME).toml]
           env:
