@@ -53,10 +53,9 @@ fn wanted(written: &WrittenFormat, refusal: &str) -> Option<u32> {
 const GREETING_BYTES_MAX: usize = 64 << 10;
 
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(1);
-/// How long sent data may stay unacknowledged before the system considers the connection broken.
-pub(super) const UNHEARD_MS_MAX: u32 = 3_000;
-/// The same between regions. If they are far apart, a packet that is lost twice is acknowledged after several seconds.
-const UNHEARD_ABROAD_MS_MAX: u32 = 8_000;
+/// How long sent data may stay unacknowledged before the system considers the connection broken. TCP doubles its pause with each
+/// retransmission, so after a longer outage a new connection is seconds quicker than the old one.
+const UNHEARD_MS_MAX: u32 = 3_000;
 
 /// Who a node is; sent and checked on every connection within a region.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -138,12 +137,8 @@ async fn greet_in(
     purpose: Purpose,
     timeout: Duration,
 ) -> io::Result<(Connection, Welcome)> {
-    let unheard_ms_max = match purpose {
-        Purpose::Abroad { .. } => UNHEARD_ABROAD_MS_MAX,
-        Purpose::Frames { .. } | Purpose::Question(_) => UNHEARD_MS_MAX,
-    };
     let greeting = async {
-        let mut stream = calling.connect(address, |stream| tune(stream, unheard_ms_max)).await?;
+        let mut stream = calling.connect(address, tune).await?;
         write_message(&mut stream, &Greeting { format, purpose }).await?;
         // Only this read shows whether the other side accepts this node's certificate.
         let welcome = read_message(&mut stream).await.map_err(explained)?;
@@ -153,10 +148,10 @@ async fn greet_in(
 }
 
 /// Sets socket options so that a vanished peer is detected within seconds, whether or not data is being sent to it.
-pub(super) fn tune(stream: &TcpStream, unheard_ms_max: u32) -> io::Result<()> {
+pub(super) fn tune(stream: &TcpStream) -> io::Result<()> {
     use rustix::net::sockopt;
     stream.set_nodelay(true)?;
-    sockopt::set_tcp_user_timeout(stream, unheard_ms_max)?;
+    sockopt::set_tcp_user_timeout(stream, UNHEARD_MS_MAX)?;
     sockopt::set_socket_keepalive(stream, true)?;
     sockopt::set_tcp_keepidle(stream, KEEPALIVE_EVERY)?;
     sockopt::set_tcp_keepintvl(stream, KEEPALIVE_EVERY)?;

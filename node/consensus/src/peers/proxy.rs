@@ -1,13 +1,18 @@
 //! Outgoing connections to other regions, directly or through an HTTP CONNECT proxy (RFC 9110, 9.3.6).
 
-use std::io;
+use futures::stream::{FuturesUnordered, StreamExt};
+use std::{io, time::Duration};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
+    net::{TcpStream, lookup_host},
+    time::timeout,
 };
 
 /// The most bytes of the head of an HTTP request or response.
 const HEAD_BYTES_MAX: usize = 8 << 10;
+
+/// How soon a further attempt to connect starts beside those that have no answer.
+const REDIAL_EVERY: Duration = Duration::from_millis(400);
 
 /// How outgoing connections are opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -25,8 +30,8 @@ impl OutboundProxy {
     /// # Errors
     /// The address or the proxy cannot be reached, or the proxy refuses.
     pub(super) async fn connect(&self, address: &str) -> io::Result<TcpStream> {
-        let Self::Proxy(proxy) = self else { return TcpStream::connect(address).await };
-        let mut stream = TcpStream::connect(proxy).await?;
+        let Self::Proxy(proxy) = self else { return dial(address).await };
+        let mut stream = dial(proxy).await?;
         stream.set_nodelay(true)?;
         stream.write_all(format!("CONNECT {address} HTTP/1.1\r\nHost: {address}\r\n\r\n").as_bytes()).await?;
         let head = read_head(&mut stream).await?;
@@ -35,6 +40,19 @@ impl OutboundProxy {
             return Ok(stream);
         }
         Err(io::Error::other(format!("the proxy {proxy} did not open a connection to {address}: {status}")))
+    }
+}
+
+/// Connects, within the caller's timeout. The system repeats a lost SYN only after one, three and seven seconds, which would prolong
+/// an outage by as much.
+async fn dial(address: &str) -> io::Result<TcpStream> {
+    let (addresses, mut attempts) = (Vec::from_iter(lookup_host(address).await?), FuturesUnordered::new());
+    loop {
+        let addresses = addresses.clone();
+        attempts.push(async move { TcpStream::connect(&addresses[..]).await });
+        if let Ok(Some(result)) = timeout(REDIAL_EVERY, attempts.next()).await {
+            return result;
+        }
     }
 }
 

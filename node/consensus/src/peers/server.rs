@@ -2,9 +2,7 @@
 
 use super::{
     Inbound, Lane, Receiver, Roster,
-    handshake::{
-        Greeting, Identity, MAGIC, Purpose, UNHEARD_MS_MAX, Welcome, read_message, refusal, tune, write_message,
-    },
+    handshake::{Greeting, Identity, MAGIC, Purpose, Welcome, read_message, refusal, tune, write_message},
     remote_roster::RemoteRoster,
     tls::{Connection, explained},
 };
@@ -118,7 +116,7 @@ impl PeersServer {
 
     async fn connection(self, stream: TcpStream) {
         let greeting = async {
-            tune(&stream, UNHEARD_MS_MAX)?;
+            tune(&stream)?;
             let mut stream = self.secured(stream).await?;
             let greeting = read_message::<Greeting>(&mut stream).await?;
             Ok::<_, io::Error>((stream, greeting))

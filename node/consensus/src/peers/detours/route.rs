@@ -6,7 +6,7 @@ use bytes::Bytes;
 use sojourn_core::NodeId;
 use std::{collections::VecDeque, time::Duration};
 
-/// For how long a frame may be sent again: as long as TCP tries between regions.
+/// For how long a frame may be sent again.
 const KEPT_MS_MAX: u64 = 8_000;
 
 /// A link whose round trip is longer is of no use: calls between regions give up after two or three seconds.
