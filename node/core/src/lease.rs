@@ -15,9 +15,11 @@
 //! lease from an earlier leader was requested before this leader's term. At best, their quorum remembers when it last
 //! confirmed one of them ([`Grants::counting_from`]).
 
+mod connectivity;
 mod grantor;
 mod poll;
 
+pub use connectivity::{Connectivity, MajorityContact, RECONNECT_WAIT_MS};
 pub use grantor::{GrantReport, Grantor, LeaseRequest};
 pub use poll::{Poll, is_majority};
 

@@ -229,6 +229,10 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
                             Box::pin(until_queued(&mut self.stream, &mut queued)).await;
                             self.failover.note_queued();
                             queued_at = Some(Instant::now());
+                            // These bytes are counted below.
+                            let (stream, uncounted) = (&mut self.stream, Counter::default());
+                            Box::pin(until_disconnected(stream, &mut queued, &uncounted, &self.failover)).await;
+                            self.failover.note_disconnected();
                             std::future::pending().await
                         };
                         tokio::select! {
@@ -409,7 +413,9 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
                 bytes => {
                     self.is_filled = self.input.len() == self.input.capacity();
                     self.server.stats.bytes_in.add(bytes as u64);
-                    if self.server.pauses.was_paused_recently() && self.has_disconnected().await? {
+                    let was_paused = self.server.pauses.was_paused_recently();
+                    self.failover.set_overdue(was_paused);
+                    if was_paused && self.has_disconnected().await? {
                         tracing::info!(client = self.session.client.id, "dropping requests: client disconnected during a process pause");
                         return Err(End::Quietly);
                     }

@@ -113,6 +113,9 @@ pub enum Failure {
         /// When to retry, in ms.
         retry_after_ms: u64,
     },
+    /// Another retryable failure, in a region that is briefly cut off from the others.
+    #[error("{0} (this region is reconnecting to the others)")]
+    Reconnecting(Box<Failure>),
     /// The disks of a quorum are full.
     #[error("disk full on a quorum of replicas: writes are rejected until space is freed; reads still work")]
     DiskFull,
@@ -170,6 +173,7 @@ impl Failure {
                 later(Reason::NoLeader, *retry_after_ms)
             }
             Self::NotCopied { retry_after_ms, .. } => later(Reason::NotCopied, *retry_after_ms),
+            Self::Reconnecting(failure) => v1::ErrorDetail { stay_in_region: true, ..failure.detail() },
             Self::NotEverywhere => later(Reason::NotCopied, LOADING_RETRY_MS),
             Self::DiskFull => later(Reason::DiskFull, FULL_RETRY_MS),
             Self::Overloaded { .. } => later(Reason::Overloaded, OVERLOADED_RETRY_MS),

@@ -195,6 +195,7 @@ mod tests {
             fault,
             fault_at: seconds(10),
             heals: false,
+            lasts: None,
             victim: Node { region: 1, machine: 0 },
             control_leader: Node::default(),
         }

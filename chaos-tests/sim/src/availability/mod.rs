@@ -13,6 +13,8 @@ mod request;
 mod scenario;
 #[cfg(test)]
 mod scripted;
+#[cfg(test)]
+mod short_outages;
 mod status;
 mod workload;
 

@@ -113,6 +113,8 @@ pub struct Scenario {
     pub fault_at: Duration,
     /// Whether a lasting fault ends before the run does.
     pub heals: bool,
+    /// How long the fault lasts, if a script decides that.
+    pub lasts: Option<Duration>,
     /// The node that fails, alone or with others of its region.
     pub victim: Node,
     /// The control group's leader before the fault.
@@ -140,6 +142,7 @@ impl Scenario {
             fault,
             fault_at: Duration::from_millis(rng.random_range(8_000..12_000)),
             heals: rng.random(),
+            lasts: None,
             victim: Node { region: rng.random_range(0..REGIONS.len()), machine: rng.random_range(0..NODES_PER_REGION) },
             control_leader: Node::default(),
         }
@@ -163,7 +166,10 @@ impl Scenario {
 
     /// The periods in which the fault is active.
     pub fn outages(&self) -> impl Iterator<Item = Range<Duration>> {
-        self.timeline().0.iter().map(|(from, until)| self.fault_at + seconds(*from)..self.fault_at + seconds(*until))
+        self.timeline()
+            .0
+            .iter()
+            .map(|(from, until)| self.fault_at + seconds(*from)..self.fault_at + self.lasts.unwrap_or(seconds(*until)))
     }
 
     /// The last of them that has begun by `time`.
@@ -172,7 +178,7 @@ impl Scenario {
     }
 
     pub fn end(&self) -> Duration {
-        self.fault_at + seconds(self.timeline().1)
+        self.fault_at + self.lasts.map_or(seconds(self.timeline().1), |length| length + seconds(8))
     }
 
     /// Whether a failover may have undone acknowledged writes of the victim's sessions by `time`.

@@ -22,7 +22,11 @@ async fn after(fault: Fault, script: impl AsyncFnOnce(&Arc<Run>)) {
     play_script(fault, |_| {}, workload).await;
 }
 
-async fn play_script(fault: Fault, configure: impl FnOnce(&mut Scenario), script: impl AsyncFnOnce(&Arc<Run>)) {
+pub(super) async fn play_script(
+    fault: Fault,
+    configure: impl FnOnce(&mut Scenario),
+    script: impl AsyncFnOnce(&Arc<Run>),
+) {
     let matches = SimArgs::augment_args(Command::new("sim")).get_matches_from(["sim", "--availability"]);
     let plan = SimArgs::from_arg_matches(&matches).expect("valid arguments").plan(1, None, None);
     tasks::simulate(plan.seed);

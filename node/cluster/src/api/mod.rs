@@ -65,6 +65,12 @@ impl Api {
         (self.backend.topology(), self.backend.now_ms())
     }
 
+    /// Advises a client to retry in this region while that is only briefly cut off.
+    pub fn with_retry_advice(&self, failure: Failure) -> Failure {
+        let should_stay = self.backend.connectivity().is_reconnecting() && failure.detail().retryable;
+        if should_stay { Failure::Reconnecting(Box::new(failure)) } else { failure }
+    }
+
     /// Reads a session.
     ///
     /// # Errors

@@ -21,6 +21,8 @@ pub struct FailoverWait(Arc<Mutex<History>>);
 struct History {
     queued: Option<Instant>,
     gave_up: Option<Instant>,
+    is_overdue: bool,
+    has_disconnected: bool,
     last_write: Option<(Key, Token)>,
 }
 
@@ -33,6 +35,25 @@ impl FailoverWait {
     /// Notes that a request has arrived while an earlier one was waiting. Replies are ordered, so a wait would stall other users.
     pub fn note_queued(&self) {
         self.0.lock().queued = Some(Instant::now());
+    }
+
+    /// Sets whether the requests that start next may be old: they were sent before a process pause, or have queued behind one that
+    /// waited in vain. They do not wait for their region to reconnect, because their users may have moved on.
+    pub fn set_overdue(&self, is_overdue: bool) {
+        self.0.lock().is_overdue = is_overdue;
+    }
+
+    pub(crate) fn is_overdue(&self) -> bool {
+        self.0.lock().is_overdue
+    }
+
+    /// Notes that the client has hung up, which ends that wait for all its requests.
+    pub fn note_disconnected(&self) {
+        self.0.lock().has_disconnected = true;
+    }
+
+    pub(crate) fn has_disconnected(&self) -> bool {
+        self.0.lock().has_disconnected
     }
 
     /// That of the connection whose task this is.

@@ -20,6 +20,7 @@ use sojourn_core::{
     Answer, Command, Fields, Key, Kind, NamespaceId, NodeId, Outcome, Projection, Query, RegionId, ShardId, Slot,
     SlotTable, Stamp, View,
     control::ControlState,
+    lease::Connectivity,
     query::Filter,
     region::{Member, RegionCommand, RegionOutcome, RegionState},
     state::Usage,
@@ -127,6 +128,11 @@ impl Unavailable {
     /// [`Self::NotActing`], likewise.
     pub fn not_acting(home: RegionId, world: Option<&ControlState>) -> Self {
         Self::NotActing { region: home.0, name: region_name(home, world), retry_after_ms: RETRY_AFTER_MS }
+    }
+
+    /// Whether a partition between regions can cause this error. A leader that waits for another region seems not to respond.
+    pub(crate) fn may_be_partition(&self) -> bool {
+        matches!(self, Self::HomeAway { .. } | Self::NotActing { .. } | Self::NotCopied { .. } | Self::NoLeader { .. })
     }
 
     /// For a request of a migrating namespace that has to wait, and has changed nothing. The node that got it from the client tries
@@ -415,6 +421,11 @@ pub trait Backend: Send + Sync + 'static {
     /// replica follows the shard's leader and all other primaries. Only for shards that hold slots.
     fn is_isolated(&self, _shard: ShardId) -> BoxFuture<'static, bool> {
         Box::pin(std::future::ready(false))
+    }
+
+    /// Whether this node reaches enough regions to hold a lease.
+    fn connectivity(&self) -> Connectivity {
+        Connectivity::Connected
     }
 
     /// Sends a message to the subscribers at all nodes, at most once; the message is not stored.

@@ -28,6 +28,9 @@ impl Controller for Expiry {
         let mut result = Ok(Next::Scheduled);
         if let Some(router) = self.host.router.get() {
             self.host.shards.all().iter().for_each(|(_, shard)| router.tend_leases(shard));
+            if !router.is_reconciling() {
+                self.host.shards.all().iter().for_each(|(_, shard)| shard.reconciled.lock().clear());
+            }
         }
         for shard in self.host.shards.all().into_iter().map(|(_, shard)| shard).filter(|shard| shard.leads()) {
             // What could not be proposed is still due in the next round.

@@ -79,6 +79,7 @@ impl Sender {
         if !self.control.request_leases(world, homes.clone(), is_healthy).await {
             return tracing::debug!("lease renewal failed: no majority of the control group's voters");
         }
+        host.note_connected(world);
         self.connected_until_ms.fetch_max(sent_ms + renewal_ms(lease_ms) + ROUND_TRIP_MS_MAX, Relaxed);
         let since_ms = if host.env.planted_bugs.has(Bug::LeaseFromReceipt) { host.leases.now_ms() } else { sent_ms };
         for home in homes.iter().filter_map(|home| world.regions.get(home)) {

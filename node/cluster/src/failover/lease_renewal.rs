@@ -86,6 +86,8 @@ impl Controller for LeaseRenewal {
             }
             return Ok(Next::Within(every));
         }
+        // The time before the first heartbeat is no outage.
+        self.store.host.note_connected(&known);
         if needs_leases && self.quorum.is_lost() {
             return Err(StepError::from("no shard has a reachable quorum").retry_within(ASK_AGAIN_AFTER));
         }

@@ -6,18 +6,16 @@
 //! same requests. Each write has its own request, identified by the session and its version, so it is counted once.
 
 use super::{driver::Driver, unsettled_pages::catch_up_page};
-use crate::control::undone::Undone;
-use sha2::{Digest, Sha256};
+use crate::{control::undone::Undone, routing::unreconciled::settle_command};
 use sojourn_core::{
-    Bug, Command, Key, Op, Outcome, Record, RegionId, Request, ShardId,
+    Bug, Key, Op, Outcome, Record, RegionId, ShardId,
     change_stream::Span,
     control::{ControlCommand, ControlState, Region, Step},
-    duties::{Believed, CopiedUpTo, ShardReport, received_up_to, settle_op},
+    duties::{Believed, CopiedUpTo, ShardReport, received_up_to},
     reconciliation::Tally,
     residency::Residency,
     tombstones::{CLOCK_SLACK_MS, Return},
 };
-use sojourn_proto::wire::encode;
 use std::collections::BTreeMap;
 
 /// How often in a row a refused session is sent again: the acting region may have to load the fields of its own
@@ -36,10 +34,8 @@ impl Driver {
         shards: &BTreeMap<ShardId, ShardReport>,
     ) -> Result<(), Undone> {
         let here = self.host.here();
-        let policies =
-            self.host.region().namespaces.values().map(|namespace| namespace.policy.foreign_absolute_ms).min();
-        let is_outlasted =
-            home.is_outlasted(self.host.now_ms(), policies.unwrap_or(0)) && !world.is_only_holder(home.id);
+        let router = self.host.router.get().ok_or(Undone::NotYet(here))?;
+        let is_outlasted = router.is_outlasted(world, home, self.host.now_ms());
         if is_outlasted && how == Return::Merge && home.id == here {
             // The others may have dropped tombstones that this region lacks, so it returns by copy.
             let (region, at) = (here, self.host.now_ms());
@@ -111,7 +107,7 @@ impl Driver {
         orphans: &mut Tally,
     ) -> Result<Vec<(Key, Record)>, Undone> {
         let here = self.host.here();
-        let commands = page.iter().map(|(key, mine)| settle_one(here, home, how, key, mine)).collect();
+        let commands = page.iter().map(|(key, mine)| settle_command(here, home, how, key, mine)).collect();
         let mut left = Vec::new();
         for (orphan, outcome) in page.into_iter().zip(self.host.remote()?.write(acting, commands).await) {
             match outcome? {
@@ -122,28 +118,6 @@ impl Driver {
         }
         Ok(left)
     }
-}
-
-/// The command that settles one session.
-fn settle_one(by: RegionId, home: &Region, how: Return, key: &Key, mine: &Record) -> Command {
-    let op = settle_op(by, home, how, key, mine);
-    let request = Request { origin: origin(by, home.id, home.epoch), sequence: name(key, mine), settled: 0 };
-    Command { request, ..Command::internal(key.clone(), op) }
-}
-
-/// The request origin of this return, distinct from all others that write to a shard.
-fn origin(by: RegionId, home: RegionId, epoch: u32) -> u64 {
-    first_bytes(&[b"return", &encode(&(by, (home, epoch)))[..]].concat()).max(1)
-}
-
-/// The request number of a session within its return.
-fn name(key: &Key, mine: &Record) -> u64 {
-    first_bytes(&encode(&(key.clone(), mine.version))).max(1)
-}
-
-fn first_bytes(bytes: &[u8]) -> u64 {
-    let digest = Sha256::digest(bytes);
-    digest.first_chunk().map_or(0, |first| u64::from_le_bytes(*first))
 }
 
 fn add(sum: &mut Tally, more: Tally) {

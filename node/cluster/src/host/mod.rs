@@ -27,6 +27,7 @@ use sojourn_consensus::{
 use sojourn_core::{
     Key, NodeId, RegionId, ShardId, Stamp,
     control::ControlState,
+    lease::Connectivity,
     region::{RegionRefusal, RegionState},
 };
 use sojourn_proto::wire::WrittenFormat;
@@ -103,6 +104,18 @@ impl Host {
         // Who is ready is given shards to lead, and would refuse their requests without a lease.
         let may_answer = self.router().is_ok() && !self.leases.is_first_awaited();
         region.world != 0 && may_answer && !self.is_stopping() && self.placed_here(&region).iter().all(led)
+    }
+
+    /// Whether this node reaches enough regions to hold a lease.
+    pub fn connectivity(&self) -> Connectivity {
+        self.router.get().map_or(Connectivity::Connected, |router| router.connectivity())
+    }
+
+    /// Records that it does.
+    pub(crate) fn note_connected(&self, world: &ControlState) {
+        if let Some(router) = self.router.get() {
+            router.contact.lock().note(world.failover.lease_ms, self.leases.now_ms());
+        }
     }
 
     /// Whether any node of the region is that short of memory.

@@ -151,6 +151,7 @@ impl Replicas {
             use_counts,
             drain,
             is_committing_moves,
+            reconciled: Default::default(),
         };
         Ok(self.host.shards.insert(shard, held))
     }

@@ -15,6 +15,7 @@ use sojourn_consensus::shard::Notice;
 use sojourn_core::{
     Answer, Command, Fields, Key, Kind, NamespaceId, Outcome, RegionId, ShardId, Slot, Stamp,
     control::ControlState,
+    lease::Connectivity,
     region::{RegionCommand, RegionOutcome, RegionState},
 };
 use std::sync::{Arc, Weak};
@@ -116,6 +117,10 @@ impl Backend for Pipeline {
 
     fn world(&self) -> Option<Arc<ControlState>> {
         self.codec.store.world()
+    }
+
+    fn connectivity(&self) -> Connectivity {
+        self.codec.store.host.connectivity()
     }
 
     fn is_isolated(&self, shard: ShardId) -> BoxFuture<'static, bool> {

@@ -28,6 +28,7 @@ use sojourn_consensus::shard::Notice;
 use sojourn_core::{
     Answer, Command, Key, NamespaceId, Op, Outcome, RegionId, ShardId, Slot, Stamp,
     control::ControlState,
+    lease::Connectivity,
     region::{RegionCommand, RegionOutcome, RegionState},
 };
 use std::{
@@ -183,6 +184,10 @@ impl Backend for Store {
 
     fn world(&self) -> Option<Arc<ControlState>> {
         self.host.world()
+    }
+
+    fn connectivity(&self) -> Connectivity {
+        self.host.connectivity()
     }
 
     fn is_isolated(&self, shard: ShardId) -> BoxFuture<'static, bool> {

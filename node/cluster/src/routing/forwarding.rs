@@ -20,6 +20,7 @@ pub(super) async fn forward(
 ) -> Result<Vec<Outcome>, WriteError> {
     let LeaderView { router, held, .. } = view;
     until_leased(view).await?;
+    router.reconcile_keys(held, &Vec::from_iter(commands.iter().flat_map(Command::keys))).await?;
     if !age.may_be_sent() {
         return Err(WriteError::NotLeader);
     }
@@ -81,9 +82,17 @@ fn logout_probes(view: &LeaderView<'_>, primary: RegionId, commands: &[Command])
             }
         });
     }
-    keys.retain(|key| view.confirms_logouts(key));
+    keys.retain(|key| view.confirms_logouts(key) && is_replicating(view, primary, key));
     keys.retain(|key| world.move_witnesses(primary, primary, key.namespace()).contains(&view.router.here));
     keys.into_iter().map(|key| Command::internal(key.clone(), Op::LogoutVersion)).collect()
+}
+
+/// Whether a write of `primary` to this key would reach the local replica soon. It does not while this region catches up.
+fn is_replicating(LeaderView { router, held, .. }: &LeaderView<'_>, primary: RegionId, key: &Key) -> bool {
+    let home = router.home_of(held, key);
+    let home = if router.acting(home, key) == Some(primary) { home } else { primary };
+    let lag = held.updated_staleness().and_then(|copies| copies.age_of_home(home, key.slot()));
+    !held.group.machine().lacks(home) && lag.is_some_and(|lag| lag < router.scale(WAIT_MAX))
 }
 
 /// Waits until the local replica has the version that a probe was answered with.

@@ -1,7 +1,8 @@
 //! Executes the steps that [`sojourn_core::request_routing`] plans, at the leader of a shard.
 //!
 //! `view` is the planner's input, and `reads` and `writes` are its two loops. The other modules carry out one step each: `local_writes`,
-//! `forwarding`, `lookups`, `key_leases` (recalls), `colocation` and `in_transit` (moves), and `confirmations`.
+//! `forwarding`, `lookups`, `key_leases` (recalls), `colocation` and `in_transit` (moves), and `confirmations`. After a failover,
+//! `unreconciled` and `interrupted_writes` come before any step that leaves the region.
 
 mod colocation;
 mod confirmations;
@@ -11,6 +12,7 @@ mod failbacks;
 pub(crate) mod follow_user;
 mod forwarding;
 pub(crate) mod in_transit;
+pub(crate) mod interrupted_writes;
 pub(crate) mod key_leases;
 pub(crate) mod local_writes;
 pub(crate) mod lookups;
@@ -20,6 +22,7 @@ mod remote_regions;
 pub(crate) mod rollback_fence;
 pub(crate) mod rounds;
 pub(crate) mod snapshots;
+pub(crate) mod unreconciled;
 mod view;
 pub mod waits;
 pub(crate) mod writes;
@@ -46,6 +49,7 @@ use sojourn_consensus::{
 use sojourn_core::{
     Bug, Command, Key, Outcome, RegionId, Slot,
     control::{ControlState, Region},
+    lease::{Connectivity, MajorityContact},
     migration::Phase,
     minted_ids::Provenance,
     region::RegionState,
@@ -53,7 +57,7 @@ use sojourn_core::{
     request_routing::{Hints, OrderedBy, primary, route, route_home},
 };
 use sojourn_proto::wire::WrittenFormat;
-use sojourn_storage::env::{PlantedBugs, WatchReceiver};
+use sojourn_storage::env::{Env, PlantedBugs, SlewedClock, WatchReceiver};
 use std::{
     collections::BTreeSet,
     sync::{Arc, Weak},
@@ -118,6 +122,10 @@ pub struct SessionRouter {
     pub(crate) world: WatchReceiver<Option<Arc<ControlState>>>,
     /// This node's leases.
     pub(crate) leases: Arc<Leases>,
+    /// When the grantors of those leases have answered.
+    pub(crate) contact: Mutex<MajorityContact>,
+    pub(crate) env: Env,
+    pub(crate) clock: Arc<SlewedClock>,
     /// Sessions that moved to another home region and were seen there.
     pub(crate) in_transit: InTransit,
     /// When this node last heard of a failback.
@@ -144,6 +152,14 @@ impl SessionRouter {
         }
     }
 
+    /// Whether this node reaches enough regions to hold a lease.
+    pub(crate) fn connectivity(&self) -> Connectivity {
+        match self.world.borrow().as_ref().filter(|world| world.has_grantors() && world.is_leased(self.here)) {
+            Some(world) => self.contact.lock().connectivity(world.failover.lease_ms, self.leases.now_ms()),
+            None => Connectivity::Connected,
+        }
+    }
+
     /// The primary of a key with this `home`, as far as this node knows: see [`primary`].
     pub(crate) fn acting(&self, home: RegionId, key: &Key) -> Option<RegionId> {
         primary(self.world.borrow().as_deref(), home, key, self.plants)
@@ -163,7 +179,7 @@ impl SessionRouter {
             region.namespaces.get(&key.namespace()).is_some_and(|namespace| namespace.policy.ack_regions > 0)
         };
         keys.iter().filter(waits).find_map(|key| {
-            let home = held.group.machine().record(key).map_or(self.here, |record| record.home);
+            let home = self.home_of(held, key);
             let acts = held.group.machine().acts_for(home);
             (acts && self.acting(home, key) != Some(self.here)).then_some(home)
         })

@@ -96,6 +96,9 @@ impl Read<'_> {
     async fn run(self, query: &Query, mut step: ReadStep) -> Result<AnswerSource, WriteError> {
         let (LeaderView { router, held, .. }, deadline) = (self.view, Deadline::after(REQUEST_DEADLINE));
         loop {
+            if !step.is_local() {
+                router.reconcile_keys(held, &[self.key]).await?;
+            }
             let progress = match step {
                 ReadStep::Serve => return Ok(HERE),
                 ReadStep::Miss | ReadStep::LookUp if router.plants.has(Bug::MissWithoutAsking) => return Ok(HERE),

@@ -70,7 +70,11 @@ impl<'a> Writes<'a> {
 
     async fn step(&mut self) -> Result<(), Failure> {
         let (view, command) = (LeaderView::new(self.router, self.held)?, &self.commands[self.next]);
-        match plan_write(&view, command, &self.findings) {
+        let step = plan_write(&view, command, &self.findings);
+        if step != WriteStep::Serve {
+            self.router.reconcile_keys(self.held, &command.keys()).await?;
+        }
+        match step {
             WriteStep::Serve => self.write(&view, WriteStep::Serve, view.here()).await?,
             step @ (WriteStep::Forward(region) | WriteStep::WriteIfEffective(region)) => {
                 self.write(&view, step, region).await?
@@ -108,6 +112,7 @@ impl<'a> Writes<'a> {
             may_join
                 && outcome.as_ref().is_none_or(is_redirect)
                 && answered_here(view, command, region).is_none()
+                && (region == view.here() || self.router.interrupted_write(self.held, command).is_none())
                 && plan_write(view, command, &self.findings) == step
         };
         let later = self.commands.iter().zip(&self.outcomes).skip(self.next + 1).take_while(joins);
@@ -265,6 +270,11 @@ async fn answer_without_writing(
 ) -> Result<Option<Outcome>, WriteError> {
     if let Some(outcome) = answered_here(view, command, region) {
         return Ok(Some(outcome));
+    }
+    let LeaderView { router, held, .. } = view;
+    if let Some(outcome) = router.interrupted_write(held, command).filter(|_| region != view.here()) {
+        let has_survived = Box::pin(router.complete_write(held, command)).await?;
+        return if has_survived { Ok(Some(outcome)) } else { Err(WriteError::NotActing(view.here())) };
     }
     if !matches!(step, WriteStep::WriteIfEffective(_)) {
         return Ok(super::extensions::extend_in_background(view, command));

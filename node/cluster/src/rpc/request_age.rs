@@ -26,11 +26,14 @@ impl RequestAge {
 
     /// Whether the write may be sent, for the first time or again.
     pub fn may_be_sent(&self) -> bool {
-        let age = match self.counts_awake {
+        self.elapsed() < Duration::from_millis(REPEATED_MS_MAX)
+    }
+
+    pub fn elapsed(&self) -> Duration {
+        match self.counts_awake {
             Some(began) => began.elapsed(),
             None => self.clock.boot().saturating_sub(self.began),
-        };
-        age < Duration::from_millis(REPEATED_MS_MAX)
+        }
     }
 }
 

@@ -14,7 +14,7 @@ use sojourn_consensus::{
     trace::{self, Reason},
 };
 use sojourn_core::{
-    Key, Outcome, RegionId, ShardId, Stamp,
+    Key, Outcome, RegionId, Request, ShardId, Stamp,
     key_leases::KeyLeases,
     region::RegionState,
     request_routing::{Contention, Logouts},
@@ -50,6 +50,8 @@ pub(crate) struct Shard {
     pub drain: DrainProgress,
     /// Whether this replica is committing the moves of frozen sessions.
     pub is_committing_moves: AtomicBool,
+    /// The writes that this replica has reconciled on demand, until its region has reconciled all.
+    pub reconciled: Mutex<BTreeSet<Request>>,
 }
 
 /// What this node keeps in memory about single keys of a shard.

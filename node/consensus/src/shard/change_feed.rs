@@ -157,6 +157,16 @@ impl Sessions {
         Ok(HeldPage { records: self.with_fields(page.records).await?, ..page })
     }
 
+    /// See [`State::unsettled_writes`](sojourn_core::State::unsettled_writes).
+    ///
+    /// # Errors
+    /// The storage engine cannot be read.
+    pub async fn unsettled_writes(&self, home: (RegionId, u32), since: Stamp, key: &Key) -> io::Result<Vec<Record>> {
+        let records = self.state.read().unsettled_writes(home, since, key);
+        let loaded = self.with_fields(records.into_iter().map(|record| (key.clone(), record)).collect()).await?;
+        Ok(loaded.into_iter().map(|(_, record)| Arc::unwrap_or_clone(record)).collect())
+    }
+
     async fn with_fields(&self, page: Vec<(Key, Arc<Record>)>) -> io::Result<Vec<(Key, Arc<Record>)>> {
         let mut records = Vec::with_capacity(page.len());
         for (key, record) in page {

@@ -213,6 +213,11 @@ impl Region {
         if by == self.id { self.diverged } else { self.lost_successors.get(&by) == Some(&None) }
     }
 
+    /// Whether region `by` has yet to send those writes. A home region stays unsettled after that, until it has copied the results.
+    pub fn awaits_writes_of(&self, by: RegionId) -> bool {
+        self.is_unsettled(by) && (by != self.id || self.orphans.is_none() && !self.is_forgotten())
+    }
+
     /// Whether region `by` may apply what `teller` sends about this home region, for which `teller` acts under
     /// `epoch`: only if `by` has settled its own writes. The answer is no if this state is older than the takeover by
     /// `teller`.

@@ -19,22 +19,26 @@ pub struct CopiedUpTo {
 }
 
 impl CopiedUpTo {
+    /// Up to where other regions had received what a shard of region `by` wrote for a home region. If some of the shard's
+    /// slots came from another shard, their changes were logged there under other indexes, so only the lowest stamp
+    /// counts.
+    pub fn of(home: &Region, (by, shard): (RegionId, ShardId), has_moved_slots: bool) -> Self {
+        if has_moved_slots {
+            let theirs = home.cut.iter().filter(|((region, _), _)| *region == by);
+            return Self { stamp: theirs.map(|(_, gap)| gap.stamp).min().unwrap_or(0), index: 0 };
+        }
+        home.cut.get(&(by, shard)).map_or(Self::default(), |gap| Self { stamp: gap.stamp, index: gap.index })
+    }
+
     /// Whether a record lies beyond this position. `changed` holds the keys that entries after its index changed.
     pub fn excludes(&self, key: &Key, record: &Record, changed: &BTreeSet<Key>) -> bool {
         record.written > self.stamp || changed.contains(key)
     }
 }
 
-/// Up to where other regions had received what a shard of region `by` wrote for a home region. If some of the shard's
-/// slots came from another shard, their changes were logged there under other indexes, so only the lowest stamp
-/// counts.
+/// [`CopiedUpTo::of`] for a shard of region `by` that has made this report.
 pub fn received_up_to(home: &Region, by: RegionId, (shard, standing): (ShardId, &ShardReport)) -> CopiedUpTo {
-    if standing.has_moved {
-        let theirs = home.cut.iter().filter(|((region, _), _)| *region == by);
-        let stamp = theirs.map(|(_, gap)| gap.stamp).min().unwrap_or(0);
-        return CopiedUpTo { stamp, index: 0 };
-    }
-    home.cut.get(&(by, shard)).map_or(CopiedUpTo::default(), |gap| CopiedUpTo { stamp: gap.stamp, index: gap.index })
+    CopiedUpTo::of(home, (by, shard), standing.has_moved)
 }
 
 /// The operation with which the primary of `home` reconciles one record of region `by`.

@@ -59,12 +59,25 @@ impl State {
         span: &Span,
         bounds: FeedBounds,
     ) -> HeldPage {
-        let mut page = self.page_since(since, span, bounds, |key, record| {
-            let is_earlier = record.version.epoch < epoch || record.home != home;
-            self.written_for(key, record) == home && is_earlier
-        });
+        let mut page =
+            self.page_since(since, span, bounds, |key, record| self.is_own_write((home, epoch), key, record));
         self.add_outbox(&mut page, (home, since), span, bounds);
         page
+    }
+
+    /// The same for one key. A shard that has caught up with the new primary has none.
+    pub fn unsettled_writes(&self, (home, epoch): (RegionId, u32), since: Stamp, key: &Key) -> Vec<Arc<Record>> {
+        if self.promised(home) >= epoch && !self.lacks(home) {
+            return Vec::new();
+        }
+        let current = self.record(key).filter(|record| self.is_own_write((home, epoch), key, record));
+        let replaced = self.outbox.get(&home).and_then(|outbox| outbox.get(key)).cloned().map(Arc::new);
+        current.into_iter().chain(replaced).filter(|record| record.written >= since).collect()
+    }
+
+    fn is_own_write(&self, (home, epoch): (RegionId, u32), key: &Key, record: &Record) -> bool {
+        let is_earlier = record.version.epoch < epoch || record.home != home;
+        self.written_for(key, record) == home && is_earlier
     }
 
     /// By home region: when the latest record was written that a copy or a catch-up has brought.

@@ -216,6 +216,9 @@ pub struct ErrorDetail {
     pub revocation_epoch: u64,
     #[prost(uint64, tag = "10")]
     pub now_ms: u64,
+    /// Set while the region is briefly cut off from the others. Retry in this region: the others may lack its latest writes.
+    #[prost(bool, tag = "11")]
+    pub stay_in_region: bool,
 }
 /// The contents of `grpc-status-details-bin`. Wire-compatible with `google.rpc.Status`, which gRPC libraries can decode.
 #[derive(Clone, PartialEq, ::prost::Message)]

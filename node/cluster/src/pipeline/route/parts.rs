@@ -149,7 +149,11 @@ impl Request for Command {
         let is_final = |outcome: &Outcome| {
             !is_redirect(outcome) && !matches!(outcome, Outcome::Refused(Refusal::Deferred | Refusal::SlotMoved { .. }))
         };
-        let outcomes = router.write_named(shard, ForwardScope::Immediate, all, age).await?;
+        let outcomes = match router.write_named(shard, ForwardScope::Immediate, all, age).await {
+            // The parts wait for the region to reconnect.
+            Err(error) if error.may_be_partition() && router.host.connectivity().is_cut_off() => Vec::new(),
+            outcomes => outcomes?,
+        };
         Ok(outcomes.into_iter().map(|outcome| Some(outcome).filter(is_final)).collect())
     }
 

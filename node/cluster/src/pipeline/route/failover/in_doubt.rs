@@ -1,12 +1,14 @@
 //! Decides whether a write that got no answer may be sent again.
 //!
 //! The same primary recognises its request id. A successor does not, so the write is repeated there only if none of its keys has a
-//! later version than before it was sent: then it is not among the writes that the successor has inherited.
+//! later version than before it was sent: then it is not among the writes that the successor has inherited. If this
+//! region was the primary, its own shard knows for certain.
 
 use super::waiter::Waiter;
-use crate::backend::Unavailable;
+use crate::{backend::Unavailable, routing::interrupted_writes::applied_before, shards::Shard};
 use sojourn_core::{
-    Answer, Command, Key, Op, Outcome, Projection, Query, RegionId, Token, Version, control::ControlState,
+    Answer, Command, Key, Op, Outcome, Projection, Query, RegionId, Token, Version,
+    control::{ControlState, Phase},
     key_leases::version_of,
 };
 use std::sync::Arc;
@@ -50,12 +52,32 @@ impl Baseline {
         lowest
     }
 
-    /// See the module's documentation.
-    pub async fn allows_retry(&mut self, waiter: &Waiter<'_>) -> Result<bool, Unavailable> {
-        let (Some(then), Some(now)) = (&self.world, waiter.route.host.world()) else { return Ok(false) };
+    /// The outcomes of the first commands, as far as they have taken effect. The others may be sent again. `None` if that is unknown.
+    pub async fn resolve(
+        &mut self,
+        waiter: &Waiter<'_>,
+        commands: &[Command],
+    ) -> Result<Option<Vec<Outcome>>, Unavailable> {
+        let host = &waiter.route.host;
+        let (Some(then), Some(now)) = (&self.world, host.world()) else { return Ok(None) };
         if then.last_change_of_hands == now.last_change_of_hands {
-            return Ok(true);
+            return Ok(Some(Vec::new()));
         }
+        let has_keys = |held: &Arc<Shard>| waiter.keys.iter().all(|key| held.group.machine().serves(key.slot()));
+        let applied = match host.shards.get(waiter.shard).filter(has_keys).zip(only_failover(host.here(), then, &now)) {
+            Some((held, epoch)) => applied_here(waiter, &held, epoch, commands).await?,
+            None => self.are_keys_unchanged(waiter, then, &now).await?.then(Vec::new),
+        };
+        self.world = Some(now);
+        Ok(applied)
+    }
+
+    async fn are_keys_unchanged(
+        &self,
+        waiter: &Waiter<'_>,
+        then: &ControlState,
+        now: &ControlState,
+    ) -> Result<bool, Unavailable> {
         let has_same_primary = |home: RegionId| {
             let regions = then.regions.get(&home).zip(now.regions.get(&home));
             regions.is_some_and(|(then, now)| then.epoch == now.epoch && then.handover().is_none())
@@ -73,9 +95,41 @@ impl Baseline {
                 return Ok(false);
             }
         }
-        self.world = Some(now);
         Ok(true)
     }
+}
+
+/// The new epoch of `region`, if its failover is the only change of primaries between two states.
+fn only_failover(region: RegionId, then: &ControlState, now: &ControlState) -> Option<u32> {
+    let (before, after) = then.regions.get(&region).zip(now.regions.get(&region))?;
+    let was_stable = before.phase == Phase::Serving && then.regions.values().all(|home| home.handover().is_none());
+    let is_only = after.epoch == now.last_epoch && then.last_epoch.checked_add(1) == Some(after.epoch);
+    (was_stable && is_only && after.phase != Phase::Serving).then_some(after.epoch)
+}
+
+/// [`Baseline::resolve`] after such a failover of this region. Any other region that has applied a command knows its request id.
+async fn applied_here(
+    waiter: &Waiter<'_>,
+    held: &Shard,
+    epoch: u32,
+    commands: &[Command],
+) -> Result<Option<Vec<Outcome>>, Unavailable> {
+    let host = &waiter.route.host;
+    let router = host.router.get().ok_or(Unavailable::Loading)?;
+    let not_yet = || Unavailable::not_acting(router.here, host.world().as_deref());
+    // The shard applies no more of these writes once it has logged its promise.
+    let has_promised = held.group.machine().audit(|state| state.promised(router.here) >= epoch);
+    if !has_promised || host.world().is_some_and(|world| world.regions.values().any(|home| home.handover().is_some())) {
+        return Err(not_yet());
+    }
+    let outcomes = Vec::from_iter(commands.iter().map_while(|command| applied_before(held, command)));
+    let (applied, rest) = commands.split_at(outcomes.len());
+    for command in applied {
+        if !router.complete_write(held, command).await.map_err(|_| not_yet())? {
+            return Ok(None);
+        }
+    }
+    Ok(rest.iter().all(|command| applied_before(held, command).is_none()).then_some(outcomes))
 }
 
 /// Whether a write has certainly replaced or ended the version that it found.
@@ -94,6 +148,9 @@ async fn current_version(waiter: &Waiter<'_>, key: &Key, home: Option<RegionId>)
     let router = host.router.get().ok_or(Unavailable::Loading)?;
     let no_primary = || Unavailable::not_acting(home.unwrap_or(router.here), host.world().as_deref());
     let primary = home.map(|home| router.acting(home, key).ok_or_else(no_primary)).transpose()?;
+    if let Some(held) = host.shards.get(waiter.shard) {
+        router.reconcile_keys(&held, &[key]).await.map_err(|_| no_primary())?;
+    }
     let answer = match primary.filter(|primary| *primary != router.here) {
         Some(primary) => Some(router.regions.read(primary, key.clone(), projection).await?),
         None => waiter

@@ -22,7 +22,8 @@ impl ShardRouter {
     ) -> Result<Vec<Answer>, Unavailable> {
         let needs_primary = |query: &&Query| matches!(query, Query::Get { .. } | Query::GetSince { .. });
         let keys = Vec::from_iter(queries.iter().filter(needs_primary).filter_map(Query::key));
-        match Waiter::new(self, shard, keys).filter(|waiter| !waiter.keys.is_empty()) {
+        let age = RequestAge::new(&self.host.env);
+        match Waiter::new(self, shard, keys, &age).filter(|waiter| !waiter.keys.is_empty()) {
             Some(mut waiter) => waiter.retry(|| self.read_served(shard, queries)).await,
             None => self.read_served(shard, queries).await,
         }
@@ -34,28 +35,37 @@ impl ShardRouter {
         commands: &[Command],
         age: &RequestAge,
     ) -> Result<Vec<Outcome>, Unavailable> {
-        let write = || self.write_served((shard, ForwardScope::World), commands, age);
+        let write = |commands| self.write_served((shard, ForwardScope::World), commands, age);
         // These have retries of their own.
         let is_compound = |command: &Command| {
             command.op.concerns_no_session() || command.rules.migration_home.is_some() || self.is_apart(command)
         };
-        let waiter = Waiter::new(self, shard, commands.iter().flat_map(Command::keys).collect());
-        let Some(mut waiter) = waiter.filter(|_| !commands.iter().any(is_compound)) else { return write().await };
+        let waiter = Waiter::new(self, shard, commands.iter().flat_map(Command::keys).collect(), age);
+        let Some(mut waiter) = waiter.filter(|_| !commands.iter().any(is_compound)) else {
+            return write(commands).await;
+        };
         // A write that has not been sent is never in doubt.
         waiter.until_served().await?;
-        if !waiter.has_replica() && waiter.any_outage().is_some() {
+        if !waiter.has_replica() && (waiter.any_outage().is_some() || waiter.awaits_own_region()) {
             let probes = Vec::from_iter(
                 waiter.keys.iter().map(|&key| Query::Get { key: key.clone(), projection: Projection::Summary }),
             );
             Box::pin(waiter.retry(|| self.read_served(shard, &probes))).await?;
         }
-        let mut baseline = Baseline::new(&waiter);
-        let outcomes = loop {
-            match waiter.attempt(write()).await {
-                Ok(outcomes) => break outcomes,
-                Err(error) => Box::pin(until_repeatable(&mut waiter, &mut baseline, error)).await?,
+        let (mut baseline, mut outcomes) = (Baseline::new(&waiter), Vec::new());
+        loop {
+            let rest = &commands[outcomes.len()..];
+            match waiter.attempt(write(rest)).await {
+                Ok(written) => {
+                    outcomes.extend(written);
+                    break;
+                }
+                Err(error) => outcomes.extend(Box::pin(until_resolved(&mut waiter, &mut baseline, rest, error)).await?),
             }
-        };
+            if outcomes.len() == commands.len() {
+                break;
+            }
+        }
         if let Some(Command { key, .. }) = commands.last()
             && let Some(version) = baseline.version_after(&waiter, key, commands.iter().zip(&outcomes))
         {
@@ -65,16 +75,17 @@ impl ShardRouter {
     }
 }
 
-/// Waits until a write that has failed with `error` can safely be sent again, or returns that error.
-async fn until_repeatable(
+/// Waits until it is known what became of writes that have failed with `error`, or returns that error. See [`Baseline::resolve`].
+async fn until_resolved(
     waiter: &mut Waiter<'_>,
     baseline: &mut Baseline,
+    commands: &[Command],
     error: Unavailable,
-) -> Result<(), Unavailable> {
+) -> Result<Vec<Outcome>, Unavailable> {
     loop {
         waiter.recover_from(error.clone()).await?;
-        if let Ok(is_allowed) = waiter.attempt(baseline.allows_retry(waiter)).await {
-            return if is_allowed { Ok(()) } else { Err(error) };
+        if let Ok(applied) = waiter.attempt(baseline.resolve(waiter, commands)).await {
+            return applied.ok_or(error);
         }
     }
 }

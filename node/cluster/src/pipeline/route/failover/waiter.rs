@@ -6,9 +6,13 @@ use super::{
 };
 use crate::{
     backend::{Unavailable, failover_wait::FailoverWait},
-    rpc::directory::RegionDirectory,
+    rpc::{directory::RegionDirectory, request_age::RequestAge},
 };
-use sojourn_core::{Key, Record, RegionId, ShardId, control::Phase};
+use sojourn_core::{
+    Key, Record, RegionId, ShardId,
+    control::Phase,
+    lease::{Connectivity, RECONNECT_WAIT_MS},
+};
 use std::{
     mem::{Discriminant, discriminant},
     sync::Arc,
@@ -24,6 +28,12 @@ const WAIT_MAX: Duration = Duration::from_millis(6_500);
 
 /// The same once the failover has begun, which takes longer on a busy cluster.
 const HANDOVER_WAIT_MAX: Duration = Duration::from_secs(9);
+
+/// The same while this region is cut off. It does not grow: the client must not have given up when a write is applied.
+const RECONNECT_WAIT_MAX: Duration = Duration::from_millis(RECONNECT_WAIT_MS);
+
+/// How often a request is repeated meanwhile. Its shard's leader may be better connected than this node.
+const CUT_OFF_RETRY_EVERY: Duration = Duration::from_millis(500);
 
 /// For how long a request is repeated after an error that no outage explains.
 const UNEXPLAINED_MAX: Duration = Duration::from_secs(1);
@@ -43,6 +53,9 @@ pub(super) struct Waiter<'a> {
     pub connection: FailoverWait,
     directory: &'a RegionDirectory,
     began: Instant,
+    age: &'a RequestAge,
+    /// See [`FailoverWait::set_overdue`].
+    is_overdue: bool,
     permit: Option<SemaphorePermit<'a>>,
     /// The kind of the latest errors, and when the first of them came.
     first_error: Option<(Discriminant<Unavailable>, Instant)>,
@@ -50,9 +63,21 @@ pub(super) struct Waiter<'a> {
 
 impl<'a> Waiter<'a> {
     /// `None` if the request does not wait for failovers.
-    pub fn new(route: &'a ShardRouter, shard: ShardId, keys: Vec<&'a Key>) -> Option<Self> {
+    pub fn new(route: &'a ShardRouter, shard: ShardId, keys: Vec<&'a Key>, age: &'a RequestAge) -> Option<Self> {
         let (connection, directory) = (FailoverWait::current()?, &route.host.router.get()?.regions.client()?.directory);
-        Some(Self { route, shard, keys, connection, directory, began: Instant::now(), permit: None, first_error: None })
+        let (began, is_overdue) = (Instant::now(), connection.is_overdue());
+        Some(Self {
+            route,
+            shard,
+            keys,
+            connection,
+            directory,
+            began,
+            age,
+            is_overdue,
+            permit: None,
+            first_error: None,
+        })
     }
 
     /// Repeats a read until it has an answer, or an error that no failover will end.
@@ -76,6 +101,10 @@ impl<'a> Waiter<'a> {
             let mut suspected = None;
             loop {
                 sleep(CHECK_EVERY).await;
+                if self.age.elapsed() >= RECONNECT_WAIT_MAX && self.route.host.connectivity() == Connectivity::Isolated
+                {
+                    return self.route.host.here();
+                }
                 // The shard's leader holds a request through a failback, and knows whether it has been applied.
                 if self.route.host.router.get().is_some_and(|router| router.is_failing_back()) {
                     continue;
@@ -105,6 +134,9 @@ impl<'a> Waiter<'a> {
 
     /// Waits until another attempt may succeed, or returns the error.
     pub async fn recover_from(&mut self, error: Unavailable) -> Result<(), Unavailable> {
+        if error.may_be_partition() && self.awaits_own_region() {
+            return if self.until_reconnected().await { self.until_served().await } else { Err(error) };
+        }
         // An unconfirmed write may follow the wait for a failover, and then still needs its retries.
         let wait_max = if matches!(error, Unavailable::NotCopied { .. }) && self.permit.is_some() {
             HANDOVER_WAIT_MAX
@@ -127,6 +159,29 @@ impl<'a> Waiter<'a> {
         self.until_served().await
     }
 
+    /// Whether this region is cut off, or is recovering from that, and the request may wait for it.
+    pub fn awaits_own_region(&self) -> bool {
+        self.route.host.connectivity() != Connectivity::Connected
+            && !self.is_overdue
+            && !self.connection.has_disconnected()
+    }
+
+    /// Pauses until the next attempt is due. Returns false if the request may not wait any longer.
+    async fn until_reconnected(&mut self) -> bool {
+        let began = Instant::now();
+        while self.pause().await {
+            if !self.route.host.connectivity().is_cut_off() || began.elapsed() >= CUT_OFF_RETRY_EVERY {
+                return !self.connection.has_disconnected();
+            }
+        }
+        false
+    }
+
+    /// Whether a wait would stall other users. In a region that is cut off, theirs have to wait too.
+    fn is_shared(&self) -> bool {
+        self.connection.is_shared() && !self.awaits_own_region()
+    }
+
     /// Whether an error is worth another attempt although no outage is known. It may be too early to know, an election may have
     /// outlasted the timeouts between regions, or this node may have been paused.
     fn may_pass(&mut self, error: &Unavailable) -> bool {
@@ -137,6 +192,14 @@ impl<'a> Waiter<'a> {
         match *error {
             Unavailable::HomeAway { region, .. } => {
                 is_recent && seems_healthy(RegionId(region), &world, self.directory) && self.any_outage().is_none()
+            }
+            Unavailable::NotActing { region, .. }
+                if world
+                    .regions
+                    .get(&RegionId(region))
+                    .is_some_and(|home| home.awaits_writes_of(self.route.host.here()) && home.handover().is_none()) =>
+            {
+                !self.holds_up_others()
             }
             // A node may become a shard's leader just before it gets its lease.
             Unavailable::NotActing { region, .. } => {
@@ -174,15 +237,25 @@ impl<'a> Waiter<'a> {
             return false;
         }
         self.permit = self.permit.take().or_else(|| self.route.outages.waiting.try_acquire().ok());
+        if self.permit.is_none() || !self.has_time_left() {
+            return false;
+        }
+        sleep(CHECK_EVERY).await;
+        true
+    }
+
+    fn has_time_left(&self) -> bool {
+        if self.awaits_own_region() {
+            let has_time = self.age.elapsed() < RECONNECT_WAIT_MAX;
+            if !has_time {
+                self.connection.set_overdue(true);
+            }
+            return has_time;
+        }
         let has_begun = self.route.host.world().is_some_and(|world| {
             world.regions.values().any(|home| home.handover().is_some()) || self.route.outages.are_settling(&world)
         });
-        let wait_max = self.directory.scale(if has_begun { HANDOVER_WAIT_MAX } else { WAIT_MAX });
-        let may_wait = self.permit.is_some() && self.began.elapsed() < wait_max;
-        if may_wait {
-            sleep(CHECK_EVERY).await;
-        }
-        may_wait
+        self.began.elapsed() < self.directory.scale(if has_begun { HANDOVER_WAIT_MAX } else { WAIT_MAX })
     }
 
     fn usual_time_max(&self) -> Duration {
@@ -190,7 +263,7 @@ impl<'a> Waiter<'a> {
     }
 
     fn is_impatient(&self) -> bool {
-        self.connection.is_shared() && self.connection.has_given_up() && !self.is_failing_back()
+        self.is_shared() && self.connection.has_given_up() && !self.is_failing_back()
     }
 
     /// A failback takes only a few round trips, and fails nobody.
@@ -199,7 +272,7 @@ impl<'a> Waiter<'a> {
     }
 
     fn holds_up_others(&self) -> bool {
-        self.connection.is_shared()
+        self.is_shared()
             && (self.began.elapsed() > self.usual_time_max() || self.is_impatient() && self.is_blocked_lookup())
             && !self.is_failing_back()
     }
@@ -219,9 +292,8 @@ impl<'a> Waiter<'a> {
     pub fn any_outage(&self) -> Option<RegionId> {
         let world = self.route.host.world()?;
         let regions = || world.members().map(|region| region.id);
-        self.outage_among(regions()).or_else(|| {
-            regions().find(|region| self.connection.is_shared() && delays_lookups(*region, &world, self.directory))
-        })
+        self.outage_among(regions())
+            .or_else(|| regions().find(|region| self.is_shared() && delays_lookups(*region, &world, self.directory)))
     }
 
     fn outage_among(&self, homes: impl Iterator<Item = RegionId>) -> Option<RegionId> {
@@ -229,7 +301,7 @@ impl<'a> Waiter<'a> {
         let mut homes = homes.filter_map(|home| world.regions.get(&home));
         let affected = homes.find(|home| {
             self.route.outages.affect(home, &world, self.directory)
-                || self.connection.is_shared() && cannot_commit(home, &world, self.directory)
+                || self.is_shared() && cannot_commit(home, &world, self.directory)
         });
         affected.map(|home| home.id)
     }

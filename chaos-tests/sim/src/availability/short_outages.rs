@@ -1,0 +1,164 @@
+//! Users who stay in a region while it is cut off. They never retry.
+
+use super::{
+    connection::Connection,
+    request::{Home, Operation},
+    scenario::{Node, seconds},
+    scripted::play_script,
+    *,
+};
+use futures::future::join_all;
+use sojourn_core::{RegionId, control::Phase, lease::Connectivity};
+
+/// A user's connection to the region with the fault.
+struct User<'a>(&'a Run, Connection);
+
+impl<'a> User<'a> {
+    fn new(run: &'a Arc<Run>) -> Self {
+        Self(run, Connection::new(run, run.scenario.victim.region))
+    }
+
+    async fn try_send(&self, command: &str) -> Option<String> {
+        let reply = self.1.send(Operation::Lock, Home::In(self.0.scenario.victim.region), command).await;
+        reply.map(|values| values.concat())
+    }
+
+    async fn send(&self, command: &str) -> String {
+        let since_cut = || self.0.now().saturating_sub(self.0.scenario.fault_at);
+        let sent = since_cut();
+        let reply = self.try_send(command).await;
+        reply.unwrap_or_else(|| panic!("{command}, sent {sent:?} after the cut, has failed at {:?}", since_cut()))
+    }
+
+    /// Reads a cart and saves it with one more item, until the run ends.
+    async fn shop(&self, number: u32) {
+        for items in 0.. {
+            self.send(&format!("SET cart{number} {items} EX 3600")).await;
+            if !self.0.pause(100..3_000).await {
+                return;
+            }
+            assert_eq!(self.send(&format!("GET cart{number}")).await, items.to_string(), "cart {number}");
+        }
+    }
+
+    /// Always has a write in flight when the lease ends.
+    async fn count(&self, number: u32) {
+        self.send(&format!("SET count{number} 0")).await;
+        self.0.until(self.0.scenario.fault_at + Duration::from_millis(2_300)).await;
+        for count in (1..).take_while(|_| self.0.now() < self.0.scenario.fault_at + seconds(4)) {
+            assert_eq!(self.send(&format!("INCR count{number}")).await, count.to_string());
+        }
+    }
+
+    /// One user logs in as Django does, and another logs out.
+    async fn log_in_or_out(&self, number: u32) {
+        self.send(&format!("SET old{number} user EX 3600")).await;
+        self.0.until(self.0.scenario.fault_at + number * Duration::from_millis(170)).await;
+        if number.is_multiple_of(2) {
+            assert_eq!(self.send(&format!("DEL old{number}")).await, "1");
+            assert_eq!(self.send(&format!("GET old{number}")).await, "");
+        } else {
+            assert_eq!(self.send(&format!("EXISTS new{number}")).await, "0");
+            assert_eq!(self.send(&format!("SET new{number} user NX EX 3600")).await, "OK");
+        }
+    }
+}
+
+fn connectivity(run: &Run) -> Vec<Connectivity> {
+    let nodes = Node::all_in(run.scenario.victim.region).filter_map(|node| run.cluster.running(node));
+    nodes.map(|running| running.node.host.connectivity()).collect()
+}
+
+fn is_failed_over(run: &Run) -> bool {
+    let world = run.cluster.running(run.scenario.victim).and_then(|running| running.node.host.world());
+    world.is_some_and(|world| world.regions[&RegionId(run.scenario.victim.region as u16)].phase != Phase::Serving)
+}
+
+async fn nobody_is_harmed(run: &Arc<Run>) {
+    let shared = User::new(run);
+    let stays_ready = async {
+        while run.pause(100..200).await {
+            assert!(!connectivity(run).contains(&Connectivity::Isolated));
+        }
+    };
+    futures::join!(
+        join_all((0..20).map(async |number| User::new(run).shop(number).await)),
+        join_all((0..3).map(async |number| User::new(run).count(number).await)),
+        join_all((0..50).map(async |number| User::new(run).log_in_or_out(number).await)),
+        join_all((20..30).map(|number| shared.shop(number))),
+        stays_ready,
+    );
+}
+
+async fn cut_off(length: Duration, script: impl AsyncFnOnce(&Arc<Run>)) {
+    play_script(Fault::RegionPartitioned, |scenario| scenario.lasts = Some(length), script).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_that_ends_during_the_failover_harms_nobody() {
+    cut_off(Duration::from_millis(3_600), nobody_is_harmed).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_that_ends_after_the_failover_harms_nobody() {
+    cut_off(seconds(6), async |run| {
+        nobody_is_harmed(run).await;
+        assert!(is_failed_over(run));
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_harms_nobody_whose_writes_wait_for_another_region() {
+    let configure = |scenario: &mut Scenario| (scenario.lasts, scenario.is_ack_geo) = (Some(seconds(5)), true);
+    play_script(Fault::RegionPartitioned, configure, nobody_is_harmed).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_of_all_links_harms_nobody() {
+    cut_off(seconds(6), async |run| {
+        let cut_the_rest = async {
+            run.until(run.scenario.fault_at).await;
+            for (from, to) in Node::all().flat_map(|from| Node::all().map(move |to| (from, to))) {
+                run.cluster.wan.hush(from.id(), to.id(), from.region != to.region);
+            }
+        };
+        futures::join!(cut_the_rest, nobody_is_harmed(run));
+        assert!(!is_failed_over(run));
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn in_a_long_outage_requests_fail_at_their_deadline_and_no_save_is_lost() {
+    cut_off(seconds(18), async |run| {
+        let (user, cut) = (User::new(run), run.scenario.fault_at);
+        user.send("SET cart replicated").await;
+        run.until(cut + seconds(1)).await;
+        user.send("SET cart acknowledged").await;
+        run.until(cut + seconds(4)).await;
+        let pipeline = ["SET cart refused", "GET cart", "SET cart queued"].map(|command| user.try_send(command));
+        assert_eq!(join_all(pipeline).await, [None, None, None]);
+        assert_eq!((run.now() - cut).as_secs(), 4 + 9, "those that have queued do not wait again");
+        assert_eq!(connectivity(run), [Connectivity::Isolated; 3]);
+
+        run.until(cut + seconds(15)).await;
+        assert_eq!(user.send("GET cart").await, "acknowledged");
+        sleep(seconds(7)).await;
+        assert_eq!(connectivity(run), [Connectivity::Connected; 3]);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_code_that_the_successor_has_redeemed_is_not_redeemed_again() {
+    cut_off(seconds(7), async |run| {
+        let (user, cut) = (User::new(run), run.scenario.fault_at);
+        user.send("SET code secret EX 3600").await;
+        run.until(cut + seconds(2)).await;
+        let elsewhere = Connection::new(run, run.scenario.healthy_region());
+        let rival = elsewhere.send(Operation::Lock, Home::Anywhere, "GETDEL code");
+        assert_eq!(futures::join!(user.try_send("GETDEL code"), rival), (None, Some(vec!["secret".to_owned()])));
+    })
+    .await;
+}
