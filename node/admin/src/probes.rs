@@ -1,11 +1,13 @@
 //! Liveness and readiness probes, and an overview of the endpoint's paths.
 
-use super::{Node, dashboard};
+use super::{Node, api::ReadinessQuery, dashboard};
 use axum::{
+    extract::Query,
     http::{HeaderMap, StatusCode},
     response::{IntoResponse, Redirect, Response},
 };
 use sojourn_cluster::backend::Topology;
+use sojourn_core::lease::Connectivity;
 use std::time::Duration;
 
 pub(super) async fn alive() -> &'static str {
@@ -55,12 +57,18 @@ Admin API (JSON; from this machine or with credentials), as used by `sojourn clu
 Users, regions, migrations, keys, backups and the audit log have their own paths under /v1/; see the manual.
 ";
 
-pub(super) async fn ready(node: Node) -> (StatusCode, String) {
+pub(super) async fn ready(node: Node, Query(query): Query<ReadinessQuery>) -> (StatusCode, String) {
     if let Some(reason) = node.control.as_ref().and_then(|control| control.exclusion()) {
         return readiness(&[reason.to_owned()]);
     }
+    if node.backend.connectivity() == Connectivity::Isolated && !query.scope.eq_ignore_ascii_case("local") {
+        return readiness(&[ISOLATED.to_owned()]);
+    }
     judged(&node.backend.topology(), node.started.elapsed())
 }
+
+const ISOLATED: &str = "this node reaches no majority of the regions, so it has no lease: check the links between the regions, \
+                        and run `sojourn doctor`";
 
 /// How long a node that starts waits for the leaders of all shards.
 const LEADERS_PATIENCE: Duration = Duration::from_secs(10);

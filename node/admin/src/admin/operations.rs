@@ -31,7 +31,8 @@ declare! {
         check_liveness() -> PlainText
             = GET "/livez", PUBLIC, UNAUDITED, probes::alive;
         /// Check that the node can serve sessions. From 10 s after its start, a node is ready if at least one shard has a leader.
-        check_readiness() -> PlainText | 503
+        /// Under automatic failover, it is not ready once it has reached no majority of the regions for 9 s and its lease has ended.
+        check_readiness(query: ReadinessQuery) -> PlainText | 503
             = GET "/readyz", PUBLIC, UNAUDITED, probes::ready;
         /// Get Prometheus metrics.
         get_metrics() -> PlainText | 500

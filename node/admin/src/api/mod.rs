@@ -15,6 +15,7 @@ mod identity;
 mod keys;
 mod migration;
 mod namespace;
+mod readiness;
 mod rebalance;
 mod region_drain;
 mod region_lifecycle;
@@ -47,6 +48,7 @@ pub use migration::{
     PauseMigration, RollBack, VerifyMigration,
 };
 pub use namespace::{Change, Create, Created, Namespace, Namespaces};
+pub use readiness::ReadinessQuery;
 pub use rebalance::{Advice, Coming, Kept, Lead, Move, Rebalance, SetRebalancing, WhatIf};
 pub use region_drain::{DrainRegion, Draining, Goes, Stays};
 pub use region_lifecycle::{AddRegion, RegionChange};
