@@ -227,6 +227,10 @@ impl Client {
                     last = format!("{address}: {text}");
                     trouble
                 }
+                Err(Tried::Reconnecting(trouble, text)) => {
+                    (last, patience.put_off) = (format!("{address}: {text}"), None);
+                    trouble
+                }
             };
             match trouble {
                 Trouble::Unreachable => nodes.on_silence(address),
@@ -245,7 +249,7 @@ impl Client {
     /// Waits before the next try. Fails if that would not help, or does not fit into the time that is `left`.
     pub(crate) async fn pause(&self, tries: u32, tried: Tried, left: Duration) -> Result<(), Error> {
         let (trouble, text) = match tried {
-            Tried::Trouble(trouble, text) => (trouble, text),
+            Tried::Trouble(trouble, text) | Tried::Reconnecting(trouble, text) => (trouble, text),
             Tried::Final(error, _) => return Err(error),
         };
         let step = self.retry().step(tries, self.nodes().count(), trouble, left, rand::random());

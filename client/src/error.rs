@@ -122,6 +122,8 @@ pub enum Reason {
 pub(crate) enum Tried {
     /// The call is worth retrying. The text describes the failure.
     Trouble(Trouble, String),
+    /// The same, but not in another region, which may lack the latest writes of this one.
+    Reconnecting(Trouble, String),
     /// Retrying would not help.
     Final(Error, Meaning),
 }
@@ -150,7 +152,8 @@ impl From<Status> for Tried {
         let Some(detail) = detail_of(&status) else { return without_detail(&status, text) };
         if detail.retryable {
             let advised = Duration::from_millis(detail.retry_after_ms);
-            return Self::Trouble(Trouble::Later { advised }, text);
+            let tried = if detail.stay_in_region { Self::Reconnecting } else { Self::Trouble };
+            return tried(Trouble::Later { advised }, text);
         }
         let refused = |reason| Error::Refused { reason, text: text.clone() };
         let reason = detail.reason();

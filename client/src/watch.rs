@@ -185,7 +185,7 @@ impl Changes {
     /// Notes that a node cannot be watched for now. One that refuses it for good is well, and may be asked for all else.
     fn noted(&self, address: &str, tried: Tried) -> Tried {
         match tried {
-            Tried::Trouble(..) => self.client.nodes().on_silence(address),
+            Tried::Trouble(..) | Tried::Reconnecting(..) => self.client.nodes().on_silence(address),
             Tried::Final(..) => self.client.nodes().on_word(address),
         }
         tried

@@ -72,7 +72,8 @@ impl SessionsService {
         let entered: Authenticated = let_in(request.extensions_mut())?;
         let call = C::try_from(request.into_inner()).map_err(Failure::from)?;
         let scope = entered.scope()?;
-        Ok(Response::new(entered.in_time(ask(&self.api, &scope, call)).await?.into()))
+        let answer = entered.in_time(ask(&self.api, &scope, call)).await;
+        Ok(Response::new(answer.map_err(|failure| self.api.with_retry_advice(failure))?.into()))
     }
 
     /// Ends a stream when the node stops, with an error that says so.

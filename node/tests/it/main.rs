@@ -40,6 +40,7 @@ mod restarts;
 mod scripts;
 mod sealing;
 mod secret;
+mod short_outage;
 mod tls;
 mod traces;
 mod transfer;
