@@ -8,6 +8,8 @@ export interface Baseline {
   seen?: string;
   /** The key's last known value. Absent until the key is known to exist. */
   stored?: string;
+  /** Whether its last save had a conflict. Fastify saves again after an error, which must not force the refused change through. */
+  hasConflict?: boolean;
 }
 
 /** Carries a baseline through such a copy, and is left out of JSON. */

@@ -4,8 +4,11 @@ import { closed, isTransient, SojournError, timedOut } from "./errors.js";
 import { Node } from "./node.js";
 import type { Settings } from "./options.js";
 
-/** A working node answers within this time, if only with an error. Behind a load balancer, heartbeats may reach another node. */
-const SERVER_TIMEOUT_MS = 5000;
+/**
+ * A working node answers within this time, if only with an error, even if it waits for its region's lease or a failover. Behind a load
+ * balancer, heartbeats may reach another node.
+ */
+const SERVER_TIMEOUT_MS = 10_000;
 const AVOID_MS = 30_000;
 const BACKOFF_MAX_MS = 1500;
 

@@ -14,12 +14,16 @@ export class SojournError extends Error {
     options?: { cause?: unknown },
   ) {
     super(message, options);
-    this.status = ["UNAVAILABLE", "OVERLOADED", "OUTCOME_UNKNOWN"].includes(code) ? 503 : 500;
+    this.status = ["UNAVAILABLE", "OVERLOADED", "OUTCOME_UNKNOWN", "CONFLICT"].includes(code) ? 503 : 500;
   }
 }
 
 export function isTransient(error: unknown): boolean {
   return error instanceof SojournError && TRANSIENT.has(error.code);
+}
+
+export function isRateLimited(error: SojournError): boolean {
+  return error.message.startsWith("ERR rate limit exceeded");
 }
 
 export function closed(): SojournError {

@@ -1,5 +1,5 @@
 import { Connection } from "./connection.js";
-import { closed, isTransient, SojournError } from "./errors.js";
+import { closed, isRateLimited, isTransient, SojournError } from "./errors.js";
 import type { Endpoint } from "./options.js";
 
 const HEARTBEAT_MS = 250;
@@ -22,6 +22,7 @@ export class Node {
   /** Least recently used first. */
   readonly #idle: Connection[] = [];
   #heartbeat?: Connection;
+  #isModeChecked = false;
   #timer?: NodeJS.Timeout;
   #isClosed = false;
 
@@ -59,7 +60,8 @@ export class Node {
   async #check(): Promise<void> {
     const failure = await this.#ping().then(
       () => undefined,
-      (error: SojournError) => error,
+      // Heartbeats count towards the user's rate limit, and a node that enforces it is up.
+      (error: SojournError) => (isRateLimited(error) ? undefined : error),
     );
     if (this.#isClosed) return;
     const changed = failure ? !this.failure : !this.isUp;
@@ -75,10 +77,14 @@ export class Node {
   async #ping(): Promise<void> {
     if (!this.#heartbeat || this.#heartbeat.isClosed) {
       this.#heartbeat = new Connection(this.endpoint, this.timeoutMs);
+      this.#isModeChecked = false;
+    }
+    if (!this.#isModeChecked) {
       // Such a node redirects commands and lists only its own shards.
       if (String(await this.#heartbeat.send(["INFO", "cluster"], this.timeoutMs)).includes("cluster_enabled:1")) {
         throw new SojournError("ERR", `ERR ${this.endpoint.address} is in Redis Cluster mode; SojournStore needs resp.cluster = false`);
       }
+      this.#isModeChecked = true;
     }
     await this.#heartbeat.send(["PING"], this.timeoutMs);
   }

@@ -166,7 +166,8 @@ export class SojournStore extends Store {
     if (isFresh) bind(session, baseline);
     const text = this.#codec.encode(session);
     const expiry = this.#settings.disableTTL ? [] : ["EX", String(ttl)];
-    const save = { id, baseline, text, expiry, isFresh, generation, startedAt: performance.now(), deadline: this.#cluster.deadline() };
+    const times = { startedAt: performance.now(), deadline: this.#cluster.deadline() };
+    const save = { id, baseline, text, stored: baseline.stored, expiry, isFresh, generation, ...times };
     return this.#operations.trackWrite(id, this.#writer.save(save));
   }
 

@@ -3,13 +3,14 @@
 // RESP has no request ids, so contents are only ever written by compare-and-set on an existing value. Each write adds a random id to
 // the value. That keeps values from recurring, and shows a retry whether an earlier attempt was applied.
 
-import { createHash, randomBytes } from "node:crypto";
+import { createHash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 import type { Baseline } from "./baseline.js";
 import type { Cluster } from "./cluster.js";
 import { type Codec, type Decoded, type Fields, isObject } from "./codec.js";
 import { SojournError } from "./errors.js";
-import { merge } from "./merge.js";
+import { lateResolver, merge, type Resolver } from "./merge.js";
+import { WRITE_IDS_KEPT, WriteIds } from "./write-ids.js";
 
 /** Unlike GET, GETRANGE returns the stored bytes in every namespace. */
 const COMPARE_AND_SET = `
@@ -22,8 +23,7 @@ return 1`;
 
 type Reply = 0 | 1 | [value: string, digest: string];
 
-const WRITE_IDS_KEPT = 8;
-/** After this time, the user may have moved on, and a conflicting change is taken to be the newer one. */
+/** After this time, the user may have moved on, and a conflicting change may be the newer one. */
 const LATE_AFTER_MS = 1000;
 
 export interface Save {
@@ -31,6 +31,8 @@ export interface Save {
   baseline: Baseline;
   /** The session at the time of the call. */
   text: string;
+  /** The key's last known value at the time of the call. */
+  stored?: string;
   /** Options of `SET`. */
   expiry: string[];
   /** Whether the framework has just generated the id. */
@@ -41,38 +43,53 @@ export interface Save {
   deadline: number;
 }
 
+/** A save that was written, except for the fields in `conflicts`. */
+interface Applied {
+  save: Save;
+  conflicts: string[];
+}
+
 interface Batch {
   saves: [Save, ...Save[]];
   isStarted: boolean;
-  applied: Promise<Save[]>;
+  applied: Promise<Applied[]>;
 }
 
 interface Draft {
   fields: Fields;
   expiry: string[];
-  applied: Save[];
+  applied: Applied[];
 }
 
 export class Writer {
   /** Each key's newest batch. Saves that arrive during a write share the next one, instead of conflicting with each other. */
   readonly #batches = new Map<string, Batch>();
+  readonly #writeIds = new WriteIds();
 
   constructor(
     private readonly cluster: Cluster,
     private readonly codec: Codec,
   ) {}
 
-  /** Returns false if the session has ended. */
+  /** Returns false if the session has ended. Throws if a change was not stored for any other reason. */
   async save(save: Save): Promise<boolean> {
     let batch = this.#batches.get(save.baseline.key);
     if (batch && !batch.isStarted) batch.saves.push(save);
     else batch = this.#enqueue(save, batch);
-    return (await batch.applied).includes(save);
+    const applied = (await batch.applied).find((entry) => entry.save === save);
+    if (applied?.conflicts.length) {
+      const cause = `another request changed ${applied.conflicts.join(", ")} too`;
+      throw new SojournError("CONFLICT", `a delayed save was not stored in full, because ${cause}; reload the session before saving again`);
+    }
+    if (!applied && save.baseline.seen === undefined && save.generation === undefined) {
+      throw new SojournError("CONFLICT", "a new session was deleted, or lost in a failover, during its first save; start another session");
+    }
+    return applied !== undefined;
   }
 
   #enqueue(save: Save, previous?: Batch): Batch {
     const { key } = save.baseline;
-    const run = async (): Promise<Save[]> => {
+    const run = async (): Promise<Applied[]> => {
       batch.isStarted = true;
       try {
         return await this.#write(key, batch.saves, save.deadline);
@@ -85,26 +102,28 @@ export class Writer {
     return batch;
   }
 
-  async #write(key: string, saves: Batch["saves"], deadline: number): Promise<Save[]> {
+  async #write(key: string, saves: Batch["saves"], deadline: number): Promise<Applied[]> {
     for (const save of saves) await this.#reserve(save, deadline);
     const known = saves[0].baseline.stored ?? (await this.cluster.send<string | null>(["GET", key], deadline));
     if (known === null) return [];
     let current = await this.codec.decode(known);
     let digest = createHash("sha1").update(current.text).digest("hex");
     let retries = 0;
-    let landed: Save[] | undefined;
+    let landed: Applied[] | undefined;
     for (;;) {
       // A write that has landed may still lack the copies that `ack` requires. Rewriting the current value waits for them.
       const draft = landed ? { fields: current.fields, expiry: ["KEEPTTL"], applied: landed } : await this.#draft(current, saves, retries > 0);
       if (draft.applied.length === 0 || (landed && !current.text)) return [];
-      const writeId = randomBytes(6).toString("base64url");
+      const writeId = this.#writeIds.next();
       const text = this.codec.encode(draft.fields, [writeId, ...current.writeIds].slice(0, WRITE_IDS_KEPT));
       const retriesBefore = retries;
       const command = ["EVAL", COMPARE_AND_SET, "1", key, digest, text, ...draft.expiry];
       const reply = await this.cluster.send<Reply>(command, deadline, () => retries++);
       if (reply === 0) return [];
       if (reply === 1) {
-        for (const save of draft.applied) Object.assign(save.baseline, { seen: save.text, stored: text });
+        for (const { save, conflicts } of draft.applied) {
+          Object.assign(save.baseline, conflicts.length > 0 ? { hasConflict: true } : { seen: save.text, stored: text, hasConflict: false });
+        }
         return draft.applied;
       }
       const found = await this.codec.decode(reply[0]);
@@ -130,22 +149,32 @@ export class Writer {
     const draft: Draft = { fields: current.fields, expiry: ["KEEPTTL"], applied: [] };
     for (const save of saves) {
       const isFirst = draft.applied.length === 0;
-      const seen = draft.applied.findLast((earlier) => earlier.baseline === save.baseline)?.text ?? save.baseline.seen;
+      const earlier = draft.applied.filter((entry) => entry.save.baseline === save.baseline);
+      const seen = earlier.findLast((entry) => entry.conflicts.length === 0)?.save.text ?? save.baseline.seen;
       if (isFirst && !current.text && (seen !== undefined || save.generation !== undefined)) continue;
       if (save.generation !== undefined && save.generation !== generationOf(draft.fields, save.id)) continue;
       const ours = (await this.codec.decode(save.text)).fields;
       const isRegenerated = save.generation !== undefined && save.generation !== generationOf(ours, save.id);
+      let conflicts: string[] = [];
       if (seen === undefined || isRegenerated || (isFirst && seen === current.text)) {
         draft.fields = ours;
       } else {
-        const isLate = isRetried || performance.now() - save.startedAt > LATE_AFTER_MS;
-        draft.fields = merge((await this.codec.decode(seen)).fields, ours, draft.fields, isLate ? "theirs" : "ours");
+        const hasConflict = save.baseline.hasConflict || earlier.some((entry) => entry.conflicts.length > 0);
+        const isLate = isRetried || hasConflict || performance.now() - save.startedAt > LATE_AFTER_MS;
+        const resolver = isLate ? await this.#lateResolver(save, current) : undefined;
+        ({ fields: draft.fields, conflicts } = merge((await this.codec.decode(seen)).fields, ours, draft.fields, resolver));
       }
       // The lifetime goes with the cookie that it was computed from.
       if (isDeepStrictEqual(draft.fields.cookie, ours.cookie)) draft.expiry = save.expiry;
-      draft.applied.push(save);
+      draft.applied.push({ save, conflicts });
     }
     return draft;
+  }
+
+  async #lateResolver(save: Save, current: Decoded): Promise<Resolver> {
+    const known = await this.codec.decode(save.stored ?? "");
+    const isInOrder = this.#writeIds.wroteAllBetween(known.writeIds, current.writeIds);
+    return lateResolver((name) => !isInOrder && !isDeepStrictEqual(known.fields[name], current.fields[name]));
   }
 }
 

@@ -4,6 +4,7 @@ import { mkdtempSync, readFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { create, openStore, read, sojourn, startNode } from "./cluster.mjs";
 
 test("mutual TLS and passwords", async (t) => {
@@ -31,4 +32,18 @@ test("a node in Redis Cluster mode is refused", async (t) => {
   const { base, stop } = await startNode(["--resp-cluster=true"]);
   t.after(stop);
   await assert.rejects(openStore(t, `redis://127.0.0.1:${base + 1}`).length(), /needs resp.cluster = false/);
+});
+
+test("a rate limit fails the excess, and does not mark the node down", async (t) => {
+  const { base, stop } = await startNode([]);
+  t.after(stop);
+  const password = "a password, long enough";
+  await sojourn(`user create app --grant default:write --requests-per-second 1 --password --node 127.0.0.1:${base + 2}`.split(" "), password);
+  const failures = [];
+  const store = openStore(t, `redis://127.0.0.1:${base + 1}`, { username: "app", password, maxConnections: 2 });
+  store.on("nodeDown", (_, error) => failures.push(error.message));
+  await assert.rejects(Promise.all(Array.from({ length: 50 }, () => store.get("id"))), /rate limit exceeded/);
+  // The heartbeats alone exceed this limit.
+  await sleep(1000);
+  assert.deepEqual(failures, []);
 });

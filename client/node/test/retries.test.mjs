@@ -51,12 +51,85 @@ for (const [name, [act, expected]] of Object.entries(LATER)) {
   });
 }
 
-test("a retry after a lost request yields to a later save of the same field", async (t) => {
+test("a retry after a lost request yields to a later save of the same field, and reports it", async (t) => {
   const { id, other, saving, held } = await heldSave(t);
   await update(other, id, { a: 2 });
   held.disconnect();
-  await saving;
+  await assert.rejects(saving, { code: "CONFLICT", status: 503, message: /changed a too/ });
   assert.deepEqual(await read(other, id), { a: 2, b: 1 });
+});
+
+/** Two requests load `base`. The instance `rival` saves `theirs`; then the save of `ours` begins, and needs a retry. */
+async function lateSave(t, rival, base, theirs, ours) {
+  const all = await instances(t);
+  const { proxy, store } = all;
+  const id = await create(all.other, base);
+  const loaded = Object.assign(await store.get(id), ours);
+  await update(all[rival], id, theirs);
+  const saving = store.set(id, loaded);
+  (await proxy.hold("EVAL")).disconnect();
+  return { id, store, loaded, saving };
+}
+
+const [ANN, POLLED] = [1, 2].map((seen) => ({ user: { name: "ann", seen } }));
+
+for (const rival of ["store", "other"]) {
+  test(`a late logout is applied over a save by ${rival}`, async (t) => {
+    for (const user of [null, undefined, false, {}]) {
+      const { id, store, saving } = await lateSave(t, rival, ANN, POLLED, { user });
+      await saving;
+      assert.deepEqual((await read(store, id)).user, user);
+    }
+  });
+
+  test(`a late save does not undo a logout by ${rival}, even if it is repeated`, async (t) => {
+    for (const user of [null, undefined, { seen: 1 }]) {
+      const { id, store, loaded, saving } = await lateSave(t, rival, ANN, { user }, POLLED);
+      await assert.rejects(saving, { code: "CONFLICT" });
+      await assert.rejects(store.set(id, loaded), { code: "CONFLICT" });
+      assert.deepEqual((await read(store, id)).user, user);
+    }
+  });
+}
+
+test("a late save is applied over an earlier one of the same instance", async (t) => {
+  const { id, store, saving } = await lateSave(t, "store", { a: 1 }, { a: 2 }, { a: 3 });
+  await saving;
+  assert.deepEqual(await read(store, id), { a: 3 });
+});
+
+test("saves that queue behind a slow one apply in order", async (t) => {
+  const { proxy, store } = await instances(t);
+  const id = await create(store, { a: 1 });
+  const loaded = await Promise.all([2, 3, 4].map(async (a) => Object.assign(await store.get(id), { a })));
+  const first = store.set(id, loaded.shift());
+  const held = await proxy.hold("EVAL");
+  const queued = loaded.map((session) => store.set(id, session));
+  await sleep(1100);
+  held.disconnect();
+  await Promise.all([first, ...queued]);
+  assert.deepEqual(await read(store, id), { a: 4 });
+});
+
+test("equal changes and renewed cookies are no conflict, and a new lifetime outranks a renewal", async (t) => {
+  const lasting = (ms, a) => ({ a, cookie: { originalMaxAge: ms, expires: new Date(Date.now() + ms) } });
+  const [hour, day] = [3_600_000, 86_400_000];
+  for (const [theirs, ours, expected] of [[hour - 1, hour - 2, hour - 1], [hour - 1, day, day], [day, hour - 1, day]]) {
+    const { id, store, saving } = await lateSave(t, "other", lasting(hour, 1), lasting(theirs, 2), lasting(ours, 2));
+    await saving;
+    assert.equal((await store.get(id)).cookie.originalMaxAge, expected);
+  }
+});
+
+test("a first save fails if its key disappears", async (t) => {
+  const { proxy, store, other } = await instances(t);
+  const id = randomUUID();
+  const saving = store.set(id, { cookie: {}, user: "ann" });
+  const held = await proxy.hold("EVAL");
+  await other.destroy(id);
+  held.disconnect();
+  await assert.rejects(saving, { code: "CONFLICT" });
+  assert.equal(await other.get(id), null);
 });
 
 test("a retry that cannot tell what happened fails and writes nothing", async (t) => {
