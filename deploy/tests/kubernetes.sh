@@ -23,6 +23,9 @@ grep -q 'serviceAccountName: "backups"' "$work/open.yaml" || fail "the backup jo
 for manifest in region eu open manifests/three-regions; do pods own "$work/$manifest.yaml"; done >"$work/own.yaml"
 kubernetes-validate --strict -k 1.35.0 "$work/own.yaml" >"$work/valid" 2>&1 || fail "$(cat "$work/valid")"
 
+echo "unready pods stay reachable"
+for manifest in region eu manifests/three-regions; do pods reachable "$work/$manifest.yaml"; done
+
 echo "upgrades"
 cp -rL "$kubernetes/sojourn" "$work/later"
 sed -i 's/^version: .*/version: 99.0.0/' "$work/later/Chart.yaml"

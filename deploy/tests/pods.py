@@ -4,6 +4,7 @@
     pods.py fixed MANIFEST               prints what restarts pods when it changes, and what cannot be changed
     pods.py lay MANIFEST DIRECTORY       writes files, arguments, environment and mounts of each pod into a directory of its own
     pods.py jobs MANIFEST DIRECTORY      does the same for the pod of each CronJob
+    pods.py reachable MANIFEST           fails if peers, operators or Prometheus need a pod to be ready, or an outage restarts it
 
 Secrets are not in manifests: DIRECTORY/secrets/NAME has a file for each key.
 """
@@ -30,6 +31,19 @@ def fixed(manifest):
     parts = ["serviceName", "selector", "template", "volumeClaimTemplates"]
     sets = [one for one in objects(manifest) if one["kind"] == "StatefulSet"]
     print(json.dumps({one["metadata"]["name"]: {part: one["spec"][part] for part in parts} for one in sets}, indent=1))
+
+
+def reachable(manifest: str) -> None:
+    for one in objects(manifest):
+        name = one["metadata"]["name"]
+        if one["kind"] == "Service":
+            is_internal = any(port["name"] in ("peers", "http") for port in one["spec"]["ports"])
+            assert one["spec"].get("publishNotReadyAddresses", False) == is_internal, f"{name}: only clients may depend on readiness"
+        if one["kind"] == "StatefulSet":
+            assert one["spec"]["podManagementPolicy"] == "Parallel", f"{name}: an unready pod keeps the others from starting"
+            container = one["spec"]["template"]["spec"]["containers"][0]
+            for probe in container.keys() & {"startupProbe", "livenessProbe"}:
+                assert container[probe]["httpGet"]["path"] == "/livez", f"{name}: its {probe} restarts pods in a WAN outage"
 
 
 def lay(manifest, directory):
@@ -106,4 +120,4 @@ def give(path, group, mode):
 
 
 if __name__ == "__main__":
-    {"own": own, "fixed": fixed, "lay": lay, "jobs": jobs}[sys.argv[1]](*sys.argv[2:])
+    {"own": own, "fixed": fixed, "lay": lay, "jobs": jobs, "reachable": reachable}[sys.argv[1]](*sys.argv[2:])

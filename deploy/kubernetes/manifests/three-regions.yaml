@@ -371,7 +371,7 @@ spec:
     - {name: grpc, port: 7400, targetPort: grpc}
     - {name: redis, port: 7401, targetPort: redis}
 ---
-# The names of the pods. They have them before they are ready, because they wait for each other.
+# The names of the pods. Unready pods keep them: they need their peers to start, and to regain the region's lease.
 apiVersion: v1
 kind: Service
 metadata:
@@ -413,7 +413,7 @@ spec:
     - {name: grpc, port: 7400, targetPort: grpc}
     - {name: redis, port: 7401, targetPort: redis}
 ---
-# The names of the pods. They have them before they are ready, because they wait for each other.
+# The names of the pods. Unready pods keep them: they need their peers to start, and to regain the region's lease.
 apiVersion: v1
 kind: Service
 metadata:
@@ -455,7 +455,7 @@ spec:
     - {name: grpc, port: 7400, targetPort: grpc}
     - {name: redis, port: 7401, targetPort: redis}
 ---
-# The names of the pods. They have them before they are ready, because they wait for each other.
+# The names of the pods. Unready pods keep them: they need their peers to start, and to regain the region's lease.
 apiVersion: v1
 kind: Service
 metadata:
@@ -571,12 +571,13 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
             terminationGracePeriodSeconds: 30
-          # The node can serve sessions.
+          # The node can serve sessions, or makes them wait through a short WAN outage. After a long one, all pods are unready, so
+          # the period adds to the downtime.
           readinessProbe:
             httpGet: {path: /readyz, port: http, scheme: HTTPS}
-            periodSeconds: 5
+            periodSeconds: 2
             timeoutSeconds: 3
-            failureThreshold: 2
+            failureThreshold: 4
           lifecycle:
             # Until the others have a majority without it, and no new clients are sent here. Then SIGTERM has the node hand over what
             # it leads. If all running pods wait, the region is being uninstalled.
@@ -713,12 +714,13 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
             terminationGracePeriodSeconds: 30
-          # The node can serve sessions.
+          # The node can serve sessions, or makes them wait through a short WAN outage. After a long one, all pods are unready, so
+          # the period adds to the downtime.
           readinessProbe:
             httpGet: {path: /readyz, port: http, scheme: HTTPS}
-            periodSeconds: 5
+            periodSeconds: 2
             timeoutSeconds: 3
-            failureThreshold: 2
+            failureThreshold: 4
           lifecycle:
             # Until the others have a majority without it, and no new clients are sent here. Then SIGTERM has the node hand over what
             # it leads. If all running pods wait, the region is being uninstalled.
@@ -855,12 +857,13 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
             terminationGracePeriodSeconds: 30
-          # The node can serve sessions.
+          # The node can serve sessions, or makes them wait through a short WAN outage. After a long one, all pods are unready, so
+          # the period adds to the downtime.
           readinessProbe:
             httpGet: {path: /readyz, port: http, scheme: HTTPS}
-            periodSeconds: 5
+            periodSeconds: 2
             timeoutSeconds: 3
-            failureThreshold: 2
+            failureThreshold: 4
           lifecycle:
             # Until the others have a majority without it, and no new clients are sent here. Then SIGTERM has the node hand over what
             # it leads. If all running pods wait, the region is being uninstalled.

@@ -121,12 +121,13 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
             terminationGracePeriodSeconds: 30
-          # The node can serve sessions.
+          # The node can serve sessions, or makes them wait through a short WAN outage. After a long one, all pods are unready, so
+          # the period adds to the downtime.
           readinessProbe:
             httpGet: {path: /readyz, port: http, scheme: {{ $scheme }}}
-            periodSeconds: 5
+            periodSeconds: 2
             timeoutSeconds: 3
-            failureThreshold: 2
+            failureThreshold: 4
           lifecycle:
             # Until the others have a majority without it, and no new clients are sent here. Then SIGTERM has the node hand over what
             # it leads. If all running pods wait, the region is being uninstalled.

@@ -18,7 +18,7 @@ spec:
     - {name: grpc, port: 7400, targetPort: grpc}
     - {name: redis, port: 7401, targetPort: redis}
 ---
-# The names of the pods. They have them before they are ready, because they wait for each other.
+# The names of the pods. Unready pods keep them: they need their peers to start, and to regain the region's lease.
 apiVersion: v1
 kind: Service
 metadata:
