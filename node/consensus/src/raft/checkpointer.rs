@@ -145,9 +145,11 @@ impl<M: Machine> Checkpointer<M> {
     /// Whether changes that have waited so many times [`Self::age_max`] should wait once more.
     ///
     /// After every fourth write, however small, the engine merges what it got with up to 256 MiB of the group's rows. At a fixed
-    /// interval, a large group would spend more on that than on its requests.
+    /// interval, a large group would spend more on that than on its requests. Compression makes a merge no cheaper, so the size on
+    /// disk counts only where it is the larger one.
     pub fn may_postpone(&self, ages: u64) -> bool {
-        let ages_max = (self.stored_bytes.load(Relaxed) / self.options.stored_bytes_per_age).min(AGES_MAX);
+        let bytes = self.machine.uncompressed_bytes().max(self.stored_bytes.load(Relaxed));
+        let ages_max = (bytes / self.options.stored_bytes_per_age).min(AGES_MAX);
         ages < ages_max && !self.failing.load(Relaxed)
     }
 

@@ -51,7 +51,7 @@ pub struct GroupOptions {
     pub unsaved_bytes_max: u64,
     /// Changes are written to the engine after this time at the latest, unless the group is large.
     pub unsaved_age_max: Duration,
-    /// A large group waits that time once for each so many bytes that the engine has of it, up to ten times.
+    /// A large group waits that time once for each so many bytes of its uncompressed rows, up to ten times.
     pub stored_bytes_per_age: u64,
     /// An append is refused if less than this much log space would be left after its entries.
     pub log_room_bytes_min: u64,

@@ -56,6 +56,11 @@ pub trait Machine: Send + Sync + 'static {
     /// Roughly how many bytes of changes the engine does not have yet.
     fn unsaved_bytes(&self) -> u64;
 
+    /// Roughly how many bytes all its rows have before compression; 0 for a machine that stays small.
+    fn uncompressed_bytes(&self) -> u64 {
+        0
+    }
+
     /// The changes since the last call. Cheap, because it is called between two entries.
     fn take_unsaved(&self) -> Box<dyn Unsaved>;
 

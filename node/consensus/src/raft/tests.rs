@@ -22,6 +22,9 @@ use sojourn_storage::{
 };
 use std::{fs, io, path::Path, sync::Arc, time::Duration};
 
+/// A line that stands for 1 MiB of rows that compress very well.
+const COMPRESSED_MIB: &[u8] = b"compressed";
+
 /// A state machine that stores every proposal in order.
 #[derive(Default)]
 struct Lines(Mutex<Vec<Bytes>>);
@@ -39,6 +42,9 @@ impl Machine for Lines {
     }
     fn unsaved_bytes(&self) -> u64 {
         0
+    }
+    fn uncompressed_bytes(&self) -> u64 {
+        self.0.lock().iter().filter(|line| line[..] == *COMPRESSED_MIB).count() as u64 * (1 << 20)
     }
     fn take_unsaved(&self) -> Box<dyn Unsaved> {
         Box::new(UnsavedLines(self.0.lock().clone()))

@@ -26,6 +26,16 @@ const HEAD: u8 = 2;
 /// Key tag of a session's fields; missing if it has none, or has them in blocks.
 const FIELDS: u8 = 3;
 
+/// The size of a row's key with a typical id of 37 bytes, and that of a typical head.
+const ROW_KEY_BYTES: u64 = 50;
+const HEAD_BYTES: u64 = 50;
+
+/// Roughly the size of all rows of a shard before compression, which the engine does not report.
+pub(super) fn estimated_bytes(state: &State) -> u64 {
+    let fields: u64 = state.namespaces().map(|(_, usage)| usage.sessions * ROW_KEY_BYTES + usage.bytes).sum();
+    state.record_count() as u64 * (ROW_KEY_BYTES + HEAD_BYTES) + fields
+}
+
 fn row_key(tag: u8, key: &Key) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(1 + 8 + 4 + key.id().len());
     bytes.push(tag);

@@ -321,6 +321,10 @@ impl Machine for Sessions {
         self.state.read().unsaved_bytes()
     }
 
+    fn uncompressed_bytes(&self) -> u64 {
+        super::engine_rows::estimated_bytes(&self.state.read())
+    }
+
     fn take_unsaved(&self) -> Box<dyn Unsaved> {
         let mut state = self.state.write();
         let version = self.written.load(Ordering::Relaxed);

@@ -1,6 +1,6 @@
 //! Large groups write small changes to the engine less often, as long as the log can keep them.
 
-use super::{Lines, Node, prepare, write};
+use super::{COMPRESSED_MIB, Lines, Node, prepare, write};
 use crate::{
     peers::simulated::SimulatedNetwork,
     raft::{GroupOptions, Proposal, RunningGroup},
@@ -47,6 +47,14 @@ async fn the_interval_grows_with_the_group_up_to_a_limit() {
             assert!((0.65 * expected..=1.35 * expected).contains(&ages), "{ages} at {steps} steps");
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn compression_does_not_shorten_the_interval() {
+    let node = group_of_size(0.1).await;
+    node.group.propose(Proposal(COMPRESSED_MIB.into())).await.expect("applied");
+    let ages = until_saved(&node).await;
+    assert!(ages >= 6.5, "{ages}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -191,6 +191,25 @@ async fn sessions_that_are_not_needed_any_more_are_given_away() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_uncompressed_size_is_close_to_that_of_the_rows() {
+    for value_bytes in [10, 150, 4_000] {
+        let (_storage, machine) = shard(&Arc::default());
+        let save = |number: u32| {
+            let (value, expiry) = (vec![b'x'; value_bytes].into(), Expiry::After { ms: 3_600_000 });
+            let key = Key::new(NamespaceId(0), format!("sess:{number:032}").as_bytes()).expect("an id");
+            Command::internal(key, Op::Set { value, expiry, condition: Condition::Always, get: false, owner: None })
+        };
+        let entry = Entry { version: FORMAT_VERSION, stamp: 1_800_000_000_000, commands: (0..500).map(save).collect() };
+        assert!(machine.apply(1, Step::Entry(entry)).is_ok());
+        let unsaved = machine.take_unsaved();
+        let rows: usize =
+            unsaved.rows().expect("rows").map(|(key, value)| key.len() + value.map_or(0, |it| it.len())).sum();
+        let ratio = machine.uncompressed_bytes() as f64 / rows as f64;
+        assert!((0.8..1.2).contains(&ratio), "{ratio} with values of {value_bytes} bytes");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_revocation_has_a_row_and_is_written_once() {
     let env = VirtualEnv::on(&SimulatedDisk::new(1));
     let storage = Storage::open(&env, &StorageOptions::simulated("/engine")).expect("an empty disk");
