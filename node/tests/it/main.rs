@@ -18,6 +18,7 @@ mod dashboard;
 mod dev;
 mod doctor;
 mod erasure;
+mod failover_policy;
 mod failover_wait;
 mod faults;
 mod geo;

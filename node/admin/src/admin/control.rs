@@ -180,19 +180,25 @@ pub async fn set_policy(node: Node, Body(body): Body<LossPolicy>) -> Answer<Done
     tracing::info!(target: "audit", failover, failback, lease_ms, tombstones_max, "changing failover policy");
     let (control, state) = world(&node)?;
     let (mode, failback) = (parse_mode("failover", failover)?, parse_mode("failback", failback)?);
+    // The control group refuses only `SetFailover`. It goes first, so that a refusal leaves everything as it was.
+    let mut commands = Vec::new();
+    if mode.is_some() || lease_ms.is_some() {
+        let (mode, lease_ms) = (mode.unwrap_or(state.failover.mode), lease_ms.unwrap_or(state.failover.lease_ms));
+        commands.push(ControlCommand::SetFailover { mode, lease_ms });
+    }
     if let Some(failback) = failback {
         require_format_13(&node)?;
-        let is_automatic = failback == FailoverMode::Automatic;
-        let _done = propose(control, &state, ControlCommand::SetFailback { is_automatic }).await?;
+        commands.push(ControlCommand::SetFailback { is_automatic: failback == FailoverMode::Automatic });
     }
     if let Some(count_max) = tombstones_max {
-        let _done = propose(control, &state, ControlCommand::KeepTombstones { count_max }).await?;
+        require_format(&node, 4)?;
+        commands.push(ControlCommand::KeepTombstones { count_max });
     }
-    if mode.is_none() && lease_ms.is_none() {
-        return Ok(DONE);
+    for command in commands {
+        let (_, known) = world(&node)?;
+        let _done = propose(control, &known, command).await?;
     }
-    let (mode, lease_ms) = (mode.unwrap_or(state.failover.mode), lease_ms.unwrap_or(state.failover.lease_ms));
-    propose(control, &state, ControlCommand::SetFailover { mode, lease_ms }).await
+    Ok(DONE)
 }
 
 fn parse_mode(setting: &str, text: Option<String>) -> Result<Option<FailoverMode>, HttpError> {
@@ -208,11 +214,15 @@ fn parse_mode(setting: &str, text: Option<String>) -> Result<Option<FailoverMode
 }
 
 pub(super) fn require_format_13(node: &Node) -> Result<(), HttpError> {
-    if node.admin.host.written().now() >= 13 {
+    require_format(node, 13)
+}
+
+fn require_format(node: &Node, format: u8) -> Result<(), HttpError> {
+    if node.admin.host.written().now() >= format {
         return Ok(());
     }
     let fix = "upgrade all nodes to this version, then run `sojourn cluster upgrade finalize`";
-    Err(HttpError::new(StatusCode::CONFLICT, "this operation requires data format 13", fix))
+    Err(HttpError::new(StatusCode::CONFLICT, &format!("this operation requires data format {format}"), fix))
 }
 
 /// Explains which region would become the home region for a client's address.
