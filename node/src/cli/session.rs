@@ -303,15 +303,15 @@ pub(super) async fn warn_of_other_areas(client: &Client, namespace: &str) {
     ));
 }
 
-/// Says so if a namespace has sessions, and the first page of them names no user.
+/// Says so if a namespace has sessions, and the first page of them names no user. Nodes cannot tell a misspelt path from anonymous sessions.
 async fn knows_no_users(client: &Client, namespace: &str) -> Option<String> {
     let which = Which { namespace: namespace.to_owned(), ..Which::default() };
     let Page { sessions, .. } =
         client.call(operations::list_sessions(&List { which, ..List::default() })).await.ok()?;
     (!sessions.is_empty() && sessions.iter().all(|session| session.user.is_none())).then(|| {
         format!(
-            "No session of this user was found, so none was deleted. Namespace {namespace} has sessions, but does not \
-             know which users they belong to. For Redis clients:\n  sojourn namespace set {namespace} --fields json \
+            "No session of this user was found, so none was deleted. Namespace {namespace} has sessions, but all that were \
+             sampled are anonymous. If users are logged in through Redis clients, correct the path:\n  sojourn namespace set {namespace} --fields json \
              --user-path passport.user   # the path of the user id\n"
         )
     })

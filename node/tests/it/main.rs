@@ -44,6 +44,7 @@ mod secret;
 mod tls;
 mod traces;
 mod transfer;
+mod unknown_users;
 mod users;
 mod wan;
 mod wire;

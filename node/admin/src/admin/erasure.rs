@@ -3,7 +3,13 @@
 use super::{Answer, Body, HttpError, Node, user_name};
 use crate::api::{EraseUser, Erasure, ErasureState};
 use axum::{Json, http::StatusCode};
-use sojourn_cluster::cleanup::user_erasure::{self, ErasureProgress};
+use sojourn_cluster::{
+    api::{revocations::check_found, user_lookup},
+    cleanup::{
+        user_erasure::{self, ErasureProgress},
+        user_index::indexing_regions,
+    },
+};
 use sojourn_core::{NamespaceId, region::ErasureStage};
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::{Instant, sleep};
@@ -18,11 +24,12 @@ pub async fn erase(node: Node, Body(EraseUser { namespace, user }): Body<EraseUs
     }
     let (namespace, began) = (node.namespace(&namespace)?, Instant::now());
     let user = user_name::resolve(&node, namespace.id, &user).await?;
-    let destroyed = user_erasure::erase(&node.admin.store, &namespace, &user).await?.destroyed;
+    let revoked = user_erasure::erase(&node.admin.store, &namespace, &user).await?;
+    check_found(&*node.backend, namespace.id, &revoked).await?;
     loop {
         let erasure = progress(&node, namespace.id, &user).await?;
         if began.elapsed() >= DELETE_WAIT || erasure.regions.values().all(|state| *state != ErasureState::Deleting) {
-            return Ok(Json(Erasure { destroyed, ..erasure }));
+            return Ok(Json(Erasure { destroyed: revoked.destroyed, ..erasure }));
         }
         sleep(ASK_EVERY).await;
     }
@@ -38,6 +45,10 @@ pub async fn show(node: Node, Body(EraseUser { namespace, user }): Body<EraseUse
             "check the name and the namespace",
         ));
     }
+    // A partitioned region may be unable to read, and the erasure is incomplete then anyway.
+    if erasure.regions.values().all(|state| *state != ErasureState::Unreachable) {
+        user_lookup::check(&*node.backend, namespace).await?;
+    }
     Ok(Json(erasure))
 }
 
@@ -50,7 +61,13 @@ async fn progress(node: &Node, namespace: NamespaceId, user: &[u8]) -> Result<Er
         Some((true, Some(ErasureStage::Files))) => ErasureState::Rewriting,
         Some((true, None)) => ErasureState::Done,
     };
-    let regions = BTreeMap::from_iter(answers.into_iter().map(|(id, answer)| (node.region_name(id), state(answer))));
+    let mut states = BTreeMap::from_iter(answers.into_iter().map(|(id, answer)| (id, state(answer))));
+    // A `user_path` that was set after the erasure may reveal more of the user's sessions.
+    let done = Vec::from_iter(states.iter().filter(|(_, state)| **state == ErasureState::Done).map(|(id, _)| *id));
+    for id in indexing_regions(&node.admin.host, &done, Some(namespace)).await {
+        states.insert(id, ErasureState::Deleting);
+    }
+    let regions = BTreeMap::from_iter(states.into_iter().map(|(id, state)| (node.region_name(id), state)));
     Ok(Erasure {
         erased_at,
         destroyed: 0,

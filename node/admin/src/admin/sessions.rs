@@ -9,6 +9,7 @@ use sojourn_cluster::{
     api::{
         Horizon,
         revocations::{self, Revoked},
+        user_lookup,
     },
     cleanup::user_index::indexing_regions,
 };
@@ -39,7 +40,7 @@ const WAIT_MS: u64 = 2_000;
 const WAIT_MS_MAX: u64 = 10_000;
 
 /// How many sessions of a user are looked at at once, if some are spared.
-const REVOKED_AT_ONCE: u64 = 10_000;
+const REVOKED_AT_ONCE: u64 = 1_000;
 
 /// How much longer the shards of this region may take.
 const REVOKE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -103,9 +104,10 @@ pub async fn revoke_others(node: Node, Body(body): Body<RevokeOthers>) -> Answer
     }
     let except: Vec<Vec<u8>> = except.iter().map(|id| unescape(id)).collect();
     let scan = Scan::new(&node, namespace.id, Filter { user: Some(user.into()), ..Filter::default() });
-    let (mut from, mut destroyed) = (scan.first(), 0);
+    let (mut from, mut destroyed, mut has_sessions) = (scan.first(), 0, false);
     while let Some(place) = from {
         let (lines, next) = scan.page(place, REVOKED_AT_ONCE).await?;
+        has_sessions |= !lines.is_empty();
         let mut commands = Vec::new();
         for line in lines.iter().filter(|line| !except.iter().any(|id| **id == *line.id)) {
             commands.push(command(&node, &namespace, Key::new(namespace.id, &line.id)?, "destroyed", Op::Destroy));
@@ -116,6 +118,9 @@ pub async fn revoke_others(node: Node, Body(body): Body<RevokeOthers>) -> Answer
             }
         }
         from = next;
+    }
+    if !has_sessions {
+        user_lookup::check(&*node.backend, namespace.id).await?;
     }
     Ok(Json(Destroyed { destroyed }))
 }

@@ -14,6 +14,7 @@ pub mod passwords;
 pub(crate) mod recent_changes;
 pub(crate) mod revocation_epochs;
 pub mod revocations;
+pub mod user_lookup;
 pub mod user_secrets;
 pub(crate) mod watch;
 pub(crate) mod writes;

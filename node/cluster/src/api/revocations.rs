@@ -4,7 +4,7 @@
 //! is told, so that no later one counts the same. A region in which a login may have read an epoch as high refuses it,
 //! and it starts again with a higher one. Regions that do not answer in time are told by [`crate::replication::revocations`].
 
-use super::{Api, NamespaceScope};
+use super::{Api, NamespaceScope, user_lookup};
 use crate::backend::{
     Backend, COUNTS_SINCE, Unavailable,
     bulk::{BulkOperation, BulkOutcome, revocation_of},
@@ -17,13 +17,16 @@ use sojourn_core::{
 };
 use sojourn_proto::sessions::{Failure, answers, calls};
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 /// The pause before a region that has not acknowledged a revocation is asked again.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// How much longer than other regions this region's own shards may take. An election takes less.
 const LOCAL_PATIENCE: Duration = Duration::from_secs(5);
+
+/// How long the search for a namespace's users may delay a revocation that some region has not acknowledged.
+const CHECK_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// What became of a revocation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,17 +48,21 @@ pub struct Revoked {
 ///
 /// # Errors
 /// What the shards know of the user cannot be read; then nothing was revoked. Or some shard of this region has not logged
-/// the revocation in time, or has no disk space; then the user's sessions in the other shards may have ended.
+/// the revocation in time, or has no disk space; then the user's sessions in the other shards may have ended. Or the
+/// namespace [cannot find its sessions' users](user_lookup); then the revocation is logged all the same, and ends the user's
+/// sessions once they are indexed.
 pub async fn revoke(
     backend: &dyn Backend,
     namespace: (NamespaceId, Rules),
     user: &[u8],
     wait: Duration,
 ) -> Result<Revoked, Unavailable> {
-    revoke_and_mark(backend, namespace, user, wait, false).await
+    let revoked = revoke_and_mark(backend, namespace, user, wait, false).await?;
+    check_found(backend, namespace.0, &revoked).await?;
+    Ok(revoked)
 }
 
-/// The same, and marks the user as erased if `is_erasure`.
+/// The same without [`check_found`]. Marks the user as erased if `is_erasure`.
 pub(crate) async fn revoke_and_mark(
     backend: &dyn Backend,
     (namespace, rules): (NamespaceId, Rules),
@@ -110,6 +117,25 @@ pub(crate) async fn revoke_and_mark(
         }
         let bound_ms = if pending.is_empty() { Some(0) } else { backend.silent_within_ms(&pending) };
         return Ok(Revoked { epoch: revocation.epoch(), destroyed, acknowledged, pending, bound_ms });
+    }
+}
+
+/// Checks that a revocation has found the user's sessions, or could have.
+///
+/// # Errors
+/// As [`user_lookup::check`].
+pub async fn check_found(backend: &dyn Backend, namespace: NamespaceId, revoked: &Revoked) -> Result<(), Unavailable> {
+    if revoked.destroyed > 0 {
+        return Ok(());
+    }
+    let check = Box::pin(user_lookup::check(backend, namespace));
+    if revoked.pending.is_empty() {
+        return check.await;
+    }
+    // A partitioned region logs revocations, but may be unable to read. The caller still has to learn which regions are pending.
+    match timeout(CHECK_TIMEOUT, check).await {
+        Ok(refused @ Err(Unavailable::Refused(_))) => refused,
+        _ => Ok(()),
     }
 }
 

@@ -106,7 +106,7 @@ pub fn top(mut sizes: Vec<(Box<[u8]>, u64)>) -> Vec<(Box<[u8]>, u64)> {
     sizes
 }
 
-fn at<'a>(document: &'a Value, path: &str) -> Option<&'a Value> {
+pub(crate) fn at<'a>(document: &'a Value, path: &str) -> Option<&'a Value> {
     path.split('.').try_fold(document, |value, step| match value {
         Value::Object(map) => map.get(step),
         Value::Array(items) => items.get(step.parse::<usize>().ok()?),

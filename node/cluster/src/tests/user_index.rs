@@ -15,7 +15,8 @@ async fn existing_sessions_are_indexed_and_earlier_revocations_cover_them() {
     };
     save(0, "ann").await;
     save(1, "bob").await;
-    revoke(&node.store, (namespace, Policy::default().rules(true)), b"ann", Duration::ZERO).await.expect("revoked");
+    let revoked = revoke(&node.store, (namespace, Policy::default().rules(true)), b"ann", Duration::ZERO).await;
+    assert!(revoked.expect_err("no user is known yet").to_string().contains("--user-path"));
     tokio::time::sleep(Duration::from_secs(1)).await;
     save(2, "ann").await;
     for (path, users) in [("name", [None, Some("bob"), Some("ann")]), ("id", [None, Some("1"), Some("2")])] {

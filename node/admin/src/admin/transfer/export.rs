@@ -9,8 +9,8 @@ use crate::{
 };
 use axum::{Json, http::StatusCode};
 use sojourn_cluster::{
-    api::Horizon,
-    backend::{Backend, Read, asking},
+    api::{Horizon, user_lookup},
+    backend::{Backend, Read, Unavailable, asking},
     cleanup::user_index::indexing_regions,
 };
 use sojourn_core::{
@@ -52,6 +52,9 @@ pub async fn export(node: Node, Body(body): Body<ExportSessions>) -> Result<Json
         }
         filter.user = Some(user_name::resolve(&node, namespace.id, &user).await?.into());
         if from.is_none() {
+            if node.backend.count_sessions(namespace.id, filter.clone()).await?.sessions == 0 {
+                user_lookup::check(&*node.backend, namespace.id).await.map_err(final_if_refused)?;
+            }
             let regions = [vec![node.admin.host.here()], node.backend.other_regions()].concat();
             let unfinished = indexing_regions(&node.admin.host, &regions, Some(namespace.id)).await;
             indexing.extend(unfinished.into_iter().map(|region| node.region_name(region)));
@@ -71,6 +74,14 @@ pub async fn export(node: Node, Body(body): Body<ExportSessions>) -> Result<Json
     }
     let (sessions, homes) = sessions.into_iter().unzip();
     Ok(Json(ExportedSessions { sessions, homes, indexing, next: next.map(Cursor::to_number), area }))
+}
+
+/// Clients retry a page after a 409, the usual status of a refusal.
+fn final_if_refused(error: Unavailable) -> HttpError {
+    match error {
+        Unavailable::Refused(reason) => HttpError::new(StatusCode::UNPROCESSABLE_ENTITY, &reason, ""),
+        error => error.into(),
+    }
 }
 
 /// How many of these sessions fit on a page: at least one. Those at one position stay together, so that the next page starts
