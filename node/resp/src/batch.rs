@@ -11,6 +11,7 @@ mod order;
 pub use order::Class;
 
 use super::{
+    chunks,
     command_plan::{Plan, READS_MAX, reply_from, reply_from_reads, unexpected},
     command_table::Spec,
     error::Error,
@@ -27,7 +28,7 @@ use sojourn_core::Answer;
 use std::{collections::VecDeque, future::poll_fn, mem::take, sync::Arc, task::Poll, time::Duration};
 use tokio::time::Instant;
 
-/// The most commands in one batch.
+/// The most commands in one batch. A write counts once per key.
 pub const COMMANDS_MAX: usize = 1_024;
 
 /// The most sessions in a connection's first call, when their size is not known yet.
@@ -235,6 +236,12 @@ impl Batch {
             (entry.is_running, self.waiting) = (true, self.waiting - 1);
             let addresses = (first_place..next_place).map(|place| (number, place));
             match &mut entry.work {
+                Work::Writes(commands, _) if commands.len() > chunks::KEYS_MAX => {
+                    self.calls.write_in_chunks(server, addresses.collect(), take(commands))
+                }
+                Work::Reads(own, ..) if own.len() > chunks::KEYS_MAX => {
+                    self.calls.read_in_chunks(server, addresses.collect(), take(own))
+                }
                 Work::Writes(commands, _) => writes.extend(addresses.zip(take(commands))),
                 Work::Reads(own, ..) if entry.footprint.chain.is_none() => {
                     self.calls.read(server, (addresses.collect(), take(own)), true)

@@ -155,7 +155,7 @@ pub fn find(args: Args<'_>) -> Result<&'static Spec, Error> {
         return Err(error::wrong_arity(spec.name));
     }
     if args.len() > spec.arguments_max() {
-        let (name, most) = (spec.name, spec.arguments_max());
+        let (name, most) = (spec.name, spec.arguments_max() - 1);
         return Err(format!("ERR too many arguments for '{name}' command, at most {most}").into());
     }
     Ok(spec)

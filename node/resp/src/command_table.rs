@@ -89,7 +89,7 @@ pub mod flag {
 }
 
 /// The most arguments of an ordinary command, including its name.
-pub const ARGUMENTS_MAX: usize = 1_024;
+pub const ARGUMENTS_MAX: usize = 1_024 + 1;
 
 /// The most arguments of a command on many keys, fields, members or elements: its name, and 65 536 of them with or without values.
 pub const ARGUMENTS_MANY_MAX: usize = super::codec::ARGS_MAX;

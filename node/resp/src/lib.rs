@@ -20,6 +20,7 @@
 pub mod args;
 pub mod batch;
 pub mod call;
+mod chunks;
 pub mod clients;
 pub mod codec;
 pub mod command_plan;

@@ -1,8 +1,8 @@
 //! The options of the Redis endpoint, and the state that its connections share.
 
 use super::{
-    clients::Clients, command_plan, error::Error, pauses::Pauses, primary::Primary, saves::Saves, scripting::Loaded,
-    stats::Stats, subscriptions::Hub,
+    chunks, clients::Clients, command_plan, error::Error, pauses::Pauses, primary::Primary, saves::Saves,
+    scripting::Loaded, stats::Stats, subscriptions::Hub,
 };
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -166,7 +166,8 @@ impl Server {
         projection: &Projection,
     ) -> BoxFuture<'static, Vec<Result<Option<Box<View>>, Error>>> {
         let reads = keys.into_iter().map(|key| command_plan::get(key.clone(), projection.clone()));
-        let answers = self.backend.read(reads.collect());
+        let backend = Arc::clone(&self.backend);
+        let answers = chunks::run(Vec::from_iter(reads), move |chunk| backend.read(chunk));
         Box::pin(async move { answers.await.into_iter().map(|answer| command_plan::view(answer?)).collect() })
     }
 

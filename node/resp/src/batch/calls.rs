@@ -1,7 +1,7 @@
 //! Sends the commands that start together to the region, and reports their results.
 
 use super::order::user_of;
-use crate::{error::Error, reply::Reply, server::Server};
+use crate::{chunks, error::Error, reply::Reply, server::Server};
 use futures::{
     channel::mpsc::{UnboundedReceiver, UnboundedSender, unbounded},
     future::{BoxFuture, FutureExt},
@@ -64,8 +64,7 @@ impl Calls {
     }
 
     pub fn write(&self, server: &Arc<Server>, (addresses, commands): (Vec<Address>, Vec<Command>)) {
-        let saves = commands.iter().enumerate().filter(|(_, command)| user_of(command).is_some());
-        let saves = Vec::from_iter(saves.map(|(at, command)| (at, command.clone())));
+        let saves = saves_of(&commands);
         let outcomes = match commands.len() {
             0 => return,
             1 => server.backend.write(commands),
@@ -89,6 +88,24 @@ impl Calls {
         }));
     }
 
+    /// Sends the reads of one large command.
+    pub fn read_in_chunks(&self, server: &Server, addresses: Vec<Address>, reads: Vec<Read>) {
+        let backend = Arc::clone(&server.backend);
+        self.running.push(Box::pin(async move {
+            let answers = chunks::run(reads, move |chunk| backend.read_atomically(chunk)).await;
+            addresses.into_iter().zip(answers.into_iter().map(Response::Answer)).collect()
+        }));
+    }
+
+    /// Sends the writes of one large command.
+    pub fn write_in_chunks(&self, server: &Arc<Server>, addresses: Vec<Address>, commands: Vec<Command>) {
+        let server = Arc::clone(server);
+        self.running.push(Box::pin(async move {
+            let outcomes = chunks::run(commands, move |chunk| write_chunk(Arc::clone(&server), chunk)).await;
+            addresses.into_iter().zip(outcomes.into_iter().map(Response::Outcome)).collect()
+        }));
+    }
+
     /// Passes on the responses that have come. Returns whether some were early.
     pub fn poll(&mut self, context: &mut Context<'_>, mut receive: impl FnMut(Address, Response)) -> bool {
         if self.running.is_empty() {
@@ -107,6 +124,19 @@ impl Calls {
         }
         has_early
     }
+}
+
+async fn write_chunk(server: Arc<Server>, commands: Vec<Command>) -> Results<Outcome> {
+    let saves = saves_of(&commands);
+    let mut outcomes = server.backend.write(commands).await;
+    repeat_revoked(&server, saves, &mut outcomes).await;
+    outcomes
+}
+
+/// The commands that save a user's session, with their positions.
+fn saves_of(commands: &[Command]) -> Vec<(usize, Command)> {
+    let saves = commands.iter().enumerate().filter(|(_, command)| user_of(command).is_some());
+    saves.map(|(at, command)| (at, command.clone())).collect()
 }
 
 /// Repeats the saves that were refused because their user's sessions were revoked after this node had read the revocation epoch.

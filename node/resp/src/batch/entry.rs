@@ -5,6 +5,7 @@ use super::{
     order::{Chain, Class, Footprint, Keys, user_of},
 };
 use crate::{
+    chunks,
     command_plan::{Job, OnRead, OnWrite, Plan},
     error::Error,
     programs::Program,
@@ -68,7 +69,7 @@ impl Entry {
 
     /// `None` for a plan that does not wait in a batch.
     pub fn new(about: CommandInfo, plan: Plan, context: &Context<'_>) -> Option<Self> {
-        let (key, responses, footprint, work) = match plan {
+        let (key, responses, mut footprint, work) = match plan {
             Plan::Writes(commands, on) => {
                 let key = commands.first().map(|command| command.key.clone());
                 (key, commands.len(), context.footprint(&commands), Work::Writes(commands, on))
@@ -99,6 +100,10 @@ impl Entry {
             }
             Plan::Done | Plan::Task(_) | Plan::Decide(_) | Plan::Script(_) | Plan::Exec => return None,
         };
+        // It shares no call, so the region cannot order it with other commands.
+        if responses > chunks::KEYS_MAX {
+            (footprint.chain, footprint.lane) = (None, None);
+        }
         Some(Self { key, footprint, responses, missing: responses, ..Self::finished(about, work) })
     }
 
@@ -108,7 +113,8 @@ impl Entry {
             Work::Task(..) => [1, 1, 0, self.about.bytes],
             Work::Reads(..) => [1, 0, self.responses, self.about.bytes],
             Work::Ready(reply) => [1, 0, 0, self.about.bytes + reply.len()],
-            Work::Failed(_) | Work::Writes(..) => [1, 0, 0, self.about.bytes],
+            Work::Writes(..) => [self.responses, 0, 0, self.about.bytes],
+            Work::Failed(_) => [1, 0, 0, self.about.bytes],
         }
     }
 }

@@ -67,7 +67,7 @@ const PUBSUB_COMMANDS: &[Spec] = &[
 
 fn join(call: &mut Call<'_>, topic: Topic) -> Planned {
     let namespace = call.namespace()?.id;
-    if call.session.subscription_count() + call.args.len() > SUBSCRIPTIONS_MAX {
+    if call.session.subscription_count() + (call.args.len() - 1) > SUBSCRIPTIONS_MAX {
         return Err(Error::new("ERR too many subscriptions on this connection"));
     }
     for name in call.args.from(1).iter() {

@@ -7,7 +7,7 @@ use crate::{
     error::Error,
 };
 use sojourn_core::Projection;
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 pub const COMMANDS: &[Spec] = &[
     TRANSACTIONS.command("multi", 1, multi).flags(ALWAYS).docs("1.2.0", "", "Starts a transaction."),
@@ -58,9 +58,13 @@ fn watch(call: &mut Call<'_>) -> Planned {
         let views = server.views(&keys, &Projection::Summary).await;
         let views = views.into_iter().collect::<Result<Vec<_>, Error>>()?;
         finishing(move |session, reply| {
+            // For a key that is watched twice, the version that was read first counts.
+            let mut new = BTreeSet::from_iter(keys.iter().cloned());
+            for (watched, _) in &session.watched {
+                new.remove(watched);
+            }
             for (key, view) in keys.into_iter().zip(views) {
-                // For a key that is watched twice, the version that was read first counts.
-                if !session.watched.iter().any(|(watched, _)| *watched == key) {
+                if new.remove(&key) {
                     session.watched.push((key, view.map(|view| view.version)));
                 }
             }

@@ -4,6 +4,7 @@ mod cluster;
 mod crowds;
 mod destroyed;
 mod frames;
+mod limits;
 mod listening;
 mod monitoring;
 mod namespaces;
