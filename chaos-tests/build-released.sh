@@ -9,7 +9,7 @@ repository=$(cd "$(dirname "$0")/.." && pwd)
 mkdir -p "$1"
 directory=$(cd "$1" && pwd)
 shift
-[ $# -gt 0 ] || set -- sojourn-bc39559 sojourn-6f0fccf sojourn-c9dcabc sojourn-6ed93b8 client-bc39559
+[ $# -gt 0 ] || set -- sojourn-{bc39559,6f0fccf,c9dcabc,6ed93b8,e70ee7f} client-bc39559
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT

@@ -20,6 +20,9 @@ pub const THIRD: &str = "c9dcabc";
 /// The commit of the fourth release.
 pub const FOURTH: &str = "6ed93b8";
 
+/// The commit of the fifth release, 0.5.0.
+pub const FIFTH: &str = "e70ee7f";
+
 const VARIABLE: &str = "SOJOURN_RELEASED";
 
 const NOT_CONFIGURED: &str =

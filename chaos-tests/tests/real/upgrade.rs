@@ -32,3 +32,8 @@ fn users_do_not_notice_an_upgrade_from_the_third_release() -> anyhow::Result<()>
 fn users_do_not_notice_an_upgrade_from_the_fourth_release() -> anyhow::Result<()> {
     upgrade_from(released::FOURTH)
 }
+
+#[test]
+fn users_do_not_notice_an_upgrade_from_the_fifth_release() -> anyhow::Result<()> {
+    upgrade_from(released::FIFTH)
+}

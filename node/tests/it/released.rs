@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use sojourn_node::config::{NodeConfig, Texts};
 use sojourn_storage::env::{Clock, Env};
 use sojourn_test_kit::{
-    cluster::in_process::{NODES, Node, unsynced},
+    cluster::in_process::{Node, unsynced},
     free_ports, released, said, until_found, until_ok,
 };
 use std::{
@@ -34,6 +34,9 @@ const THIRD_RELEASE_DAY_MS: u64 = 1_798_437_600_000;
 
 /// 2026-12-31, 13:00 UTC: the same for the data of `6ed93b8`.
 const FOURTH_RELEASE_DAY_MS: u64 = 1_798_722_000_000;
+
+/// 2027-01-02, 6:00 UTC: the same for the data of `e70ee7f`.
+const FIFTH_RELEASE_DAY_MS: u64 = 1_798_869_600_000;
 
 /// How long a world may take to answer one question before that is asked again.
 const TRY_MAX: Duration = Duration::from_secs(20);
@@ -71,6 +74,8 @@ struct Layout {
     world: String,
     /// Members know each other by the ports from here on. Those of fixtures are below those of `free_ports`.
     base_port: u16,
+    /// Per region.
+    nodes: usize,
 }
 
 impl Layout {
@@ -86,12 +91,12 @@ fn at(port: u16) -> String {
 /// As `sojourn dev` configured the node that wrote the data.
 fn config(layout: &Layout, data: &Path, region: usize, node: usize) -> NodeConfig {
     let (world, port) = (&layout.world, |region, node, of| layout.port(region, node, of));
-    let founders = (0..NODES).map(|node| {
+    let founders = (0..layout.nodes).map(|node| {
         let at = |of| at(port(region, node, of));
         format!("{}:{}-{node}={}/{}/{}/{}", node + 1, REGIONS[region], at(3), at(1), at(0), at(2))
     });
     let regions = REGIONS.iter().enumerate().map(|(id, name)| {
-        let entrances: Vec<String> = (0..NODES).map(|node| at(port(id, node, 3))).collect();
+        let entrances: Vec<String> = (0..layout.nodes).map(|node| at(port(id, node, 3))).collect();
         format!("{id}:{name}={}", entrances.join("/"))
     });
     let name = format!("{}-{node}", REGIONS[region]);
@@ -128,7 +133,7 @@ fn expected(name: &str) -> BTreeMap<String, Value> {
 }
 
 async fn start(layout: &Layout, data: &Path, env: fn() -> Env) -> Vec<Node> {
-    let nodes = (0..REGIONS.len()).flat_map(|region| (0..NODES).map(move |node| (region, node)));
+    let nodes = (0..REGIONS.len()).flat_map(|region| (0..layout.nodes).map(move |node| (region, node)));
     let starting = nodes.map(|(region, node)| Node::start(config(layout, data, region, node), env));
     try_join_all(starting).await.expect("the nodes start")
 }
@@ -257,18 +262,17 @@ async fn look(connection: &mut MultiplexedConnection, kind: &str, key: &str) -> 
     })
 }
 
-/// Format 7 is that of the second release.
 #[tokio::test]
 async fn clusters_of_the_first_two_releases_open_whole() {
-    for name in ["bc39559-stopped", "bc39559-killed", "format-7-stopped"] {
+    for name in ["bc39559-stopped", "bc39559-killed", "6f0fccf-stopped", "6f0fccf-killed"] {
         opens(name, env::<EARLIER_DAY_MS>).await;
     }
 }
 
 #[tokio::test]
-#[ignore = "seven clusters of nine nodes: run by .ci/full"]
+#[ignore = "eight clusters of nine nodes: run by .ci/full"]
 async fn clusters_of_unreleased_builds_open_whole() {
-    for format in [4, 5, 6, 8, 9, 10, 11] {
+    for format in [4, 5, 6, 7, 8, 9, 10, 11] {
         opens(&format!("format-{format}-stopped"), env::<EARLIER_DAY_MS>).await;
     }
 }
@@ -286,6 +290,12 @@ async fn clusters_of_the_fourth_release_open_whole() {
 }
 
 #[tokio::test]
+async fn clusters_of_the_fifth_release_open_whole() {
+    opens("e70ee7f-stopped", env::<FIFTH_RELEASE_DAY_MS>).await;
+    opens("e70ee7f-killed", env::<FIFTH_RELEASE_DAY_MS>).await;
+}
+
+#[tokio::test]
 async fn backups_of_the_third_release_restore_whole() {
     restores(released::THIRD, env::<THIRD_RELEASE_DAY_MS>).await;
 }
@@ -295,11 +305,16 @@ async fn backups_of_the_fourth_release_restore_whole() {
     restores(released::FOURTH, env::<FOURTH_RELEASE_DAY_MS>).await;
 }
 
+#[tokio::test]
+async fn backups_of_the_fifth_release_restore_whole() {
+    restores(released::FIFTH, env::<FIFTH_RELEASE_DAY_MS>).await;
+}
+
 /// There is one backup of `COMMIT-stopped` for each area, and each is restored through a node of its area.
 async fn restores(commit: &str, env: fn() -> Env) {
     let _alone = ONE_CLUSTER.lock().await;
     let data = tempfile::tempdir().expect("a directory");
-    let layout = Layout { world: "7".to_owned(), base_port: free_ports(300) };
+    let layout = Layout { world: "7".to_owned(), base_port: free_ports(300), nodes: 1 };
     let nodes = start(&layout, data.path(), env).await;
     let run = |region: usize, arguments: &[&str]| {
         said(crate::sojourn().args(arguments).args(["--node", &at(layout.port(region, 0, 2))]))
