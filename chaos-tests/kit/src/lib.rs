@@ -3,6 +3,7 @@
 //! Nothing started here outlives this process: a [`Child`] is killed when it is dropped, and the kernel kills it when this
 //! process dies in any other way.
 
+pub mod budget;
 pub mod checker;
 mod child;
 #[cfg(feature = "cluster")]

@@ -12,6 +12,9 @@ pub const PATIENCE: Duration = Duration::from_secs(120);
 /// Between two looks of a test: what it waits for is no event of its own.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
+/// The longest pause after a slow look.
+const LOOK_PAUSE_MAX: Duration = Duration::from_millis(250);
+
 /// Between two probes of a server that is not ready: short beside the times that are measured with them.
 const PROBE_EVERY: Duration = Duration::from_millis(5);
 
@@ -58,11 +61,13 @@ pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
 pub fn until_seen<T>(what: &str, mut look: impl FnMut() -> Result<T, String>) -> T {
     let began = Instant::now();
     loop {
+        let looked = Instant::now();
         match look() {
             Ok(found) => return found,
             Err(seen) => assert!(began.elapsed() < PATIENCE, "still waiting: {what}\n{seen}"),
         }
-        std::thread::sleep(LOOK_EVERY);
+        // Many looks start a process. Back to back, they would take a core from the nodes that they wait for.
+        std::thread::sleep((4 * looked.elapsed()).clamp(LOOK_EVERY, LOOK_PAUSE_MAX));
     }
 }
 

@@ -33,7 +33,7 @@ fn people_use_the_axum_example() -> anyhow::Result<()> {
     }
     install_npm(&npm, &clicks)?;
 
-    let _alone = crate::alone();
+    let _cpu = sojourn_test_kit::budget::reserve_all();
     let region = Region::start(&Spec { nodes: 1, shards: 1, ..Spec::default() })?;
     let redis = region.nodes()[0].resp;
     let shop = Launch::new("axum", example()?, &clicks).arguments([region.nodes()[0].grpc.to_string()]);

@@ -6,7 +6,7 @@ use sojourn_test_kit::skip;
 #[test]
 #[ignore = "benchmarks other stores: run by .ci/full"]
 fn every_store_is_compared_and_syncs_what_it_acknowledges() -> anyhow::Result<()> {
-    let _alone = crate::alone();
+    let _cpu = sojourn_test_kit::budget::reserve_all();
     let mut plan = Plan::smoke(std::env::temp_dir());
     // `.ci/run` installs them all, and there a missing one is a failure.
     for store in plan.stores.extract_if(.., |store| store.program().is_none()) {
@@ -26,7 +26,7 @@ fn every_store_is_compared_and_syncs_what_it_acknowledges() -> anyhow::Result<()
 #[test]
 #[ignore = "a benchmark: run by .ci/full"]
 fn sessions_expire_as_fast_as_they_are_created_under_churn() -> anyhow::Result<()> {
-    let _alone = crate::alone();
+    let _cpu = sojourn_test_kit::budget::reserve_all();
     let plan = Plan { stores: Vec::new(), parts: vec![Part::Churn], ..Plan::smoke(std::env::temp_dir()) };
     let churn = compare(&plan, &mut |_| {})?.churn.expect("it ran");
     let (first, last) = (churn.samples[0], churn.samples[churn.samples.len() - 1]);

@@ -18,7 +18,6 @@ const READING_TIME: Duration = Duration::from_millis(10);
 
 #[test]
 fn every_count_that_the_client_crate_was_told_is_found_once() -> anyhow::Result<()> {
-    let _alone = crate::alone();
     let mut region = Region::start(&Spec::default())?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let addresses = region.grpc_addresses();

@@ -18,7 +18,6 @@ const CROSSING: usize = 40;
 #[test]
 fn crossing_requests_keep_each_others_changes_where_saves_are_merged() -> anyhow::Result<()> {
     let Some(shop) = shop()? else { return Ok(()) };
-    let _alone = crate::alone();
     fs::write(shop.directory.join("crossing.js"), include_str!("crossing.js"))?;
     let region = Region::start(&Spec { nodes: 1, ..Spec::default() })?;
     let node = &region.nodes()[0];

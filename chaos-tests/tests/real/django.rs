@@ -19,7 +19,7 @@ fn django_sessions_survive_the_leader_and_a_rolling_restart() -> anyhow::Result<
     let Some(python) = required("python3") else { return Ok(()) };
     let directory = copy_of("django")?;
     let python = install_pip(&python, &directory)?;
-    let _alone = crate::alone();
+    let _cpu = sojourn_test_kit::budget::reserve_all();
     let mut region = Region::start(&Spec::default())?;
     let launch = Launch::new("django", python, &directory).arguments(["app.py"]);
     let apps = [App::start(launch, region.nodes()[ASKED].resp)?];

@@ -38,7 +38,7 @@ const READING_TIME: Duration = Duration::from_millis(20);
 
 #[test]
 fn a_region_is_drained_while_its_sessions_are_used_everywhere() -> anyhow::Result<()> {
-    let _alone = crate::alone();
+    let _cpu = sojourn_test_kit::budget::reserve_all();
     let mut world = Cluster::start(&Spec::default().in_three_regions(Duration::from_millis(10)))?;
     drained(&mut world).with_context(|| world.tails())
 }

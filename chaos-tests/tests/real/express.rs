@@ -23,7 +23,7 @@ pub fn shop() -> anyhow::Result<Option<Shop>> {
 #[ignore = "third-party application: run by .ci/full"]
 fn express_sessions_survive_the_leader_and_a_rolling_restart() -> anyhow::Result<()> {
     let Some(shop) = shop()? else { return Ok(()) };
-    let _alone = crate::alone();
+    let _cpu = sojourn_test_kit::budget::reserve_all();
     let mut region = Region::start(&Spec::default())?;
     name_users(&region)?;
     // One application beside each node, as behind a load balancer.
@@ -76,7 +76,7 @@ fn express_sessions_survive_the_leader_and_a_rolling_restart() -> anyhow::Result
 #[ignore = "third-party application: run by .ci/full"]
 fn express_goes_on_without_its_store() -> anyhow::Result<()> {
     let (Some(shop), Some(redis)) = (shop()?, required("redis-server")) else { return Ok(()) };
-    let _alone = crate::alone();
+    let _cpu = sojourn_test_kit::budget::reserve_all();
     let mut tests = shop.script(&["--test", "sojourn-degraded/test/outage.test.mjs"]);
     run(tests.env("REDIS_SERVER", redis)).map(drop)
 }
@@ -87,7 +87,7 @@ fn the_shop_is_compared_over_all_its_stores() -> anyhow::Result<()> {
     if shop()?.is_none() || required("redis-server").is_none() {
         return Ok(());
     }
-    let _alone = crate::alone();
+    let _cpu = sojourn_test_kit::budget::reserve_all();
     let table = compare_app(&AppPlan::smoke(std::env::temp_dir()), &mut |_| {})?;
     for size in ["512 B", "10 KB", "100 KB"] {
         for store in ["memory", "redis", "sojourn"] {

@@ -28,7 +28,7 @@ fn laravel_sessions_survive_the_leader() -> anyhow::Result<()> {
         return Ok(());
     }
     let directory = copy_of("laravel")?;
-    let _alone = crate::alone();
+    let _cpu = sojourn_test_kit::budget::reserve_all();
     let mut region = Region::start(&Spec::default())?;
     // One beside each node, as behind a load balancer. phpredis throws where it cannot read, so no session is taken for none.
     let launch = |number| Launch::new(format!("laravel-{number}"), "sh", &directory).arguments(["-c", SERVE]);

@@ -23,7 +23,7 @@ fn the_usual_libraries_connect_over_tls_as_a_user() -> anyhow::Result<()> {
     install_npm(&npm, &directory)?;
     let python = install_pip(&python, &directory)?;
 
-    let _alone = crate::alone();
+    let _cpu = sojourn_test_kit::budget::reserve_all();
     let secured = SecuredRegion::start(&Spec { nodes: 1, ..Spec::default() })?;
     let port = secured.region.nodes()[0].resp.port();
     let authority = secured.authority();
@@ -56,7 +56,7 @@ fn clients_of_a_cluster_ask_the_leaders_themselves() -> anyhow::Result<()> {
     install_npm(&npm, &directory)?;
     let python = install_pip(&python, &directory)?;
 
-    let _alone = crate::alone();
+    let _cpu = sojourn_test_kit::budget::reserve_all();
     let settings = vec![("resp.cluster", "true".to_owned()), ("region.spread", "4".to_owned())];
     let region = Region::start(&Spec { settings, ..Spec::default() })?;
     let ask_all = || region.nodes().iter().try_for_each(|node| node.connect().map(|mut one| drop(one.say("GET a"))));

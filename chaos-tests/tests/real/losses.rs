@@ -16,7 +16,7 @@ fn row<'a>(rows: &'a [Row], what: &str) -> anyhow::Result<&'a Row> {
 
 #[test]
 fn what_waited_for_another_region_is_there_when_its_own_is_lost_and_when_it_is_back() -> anyhow::Result<()> {
-    let _alone = crate::alone();
+    let _cpu = sojourn_test_kit::budget::reserve_all();
     let rows = lose(Figure::Geo, 1)?;
     for what in ["acknowledged writes lost", "destroyed sessions that came back"] {
         assert_eq!(row(&rows, what)?.value, Some(0.0), "{rows:#?}");
@@ -26,7 +26,7 @@ fn what_waited_for_another_region_is_there_when_its_own_is_lost_and_when_it_is_b
 
 #[test]
 fn what_is_missing_of_a_lost_region_is_reported_and_settled_when_it_is_back() -> anyhow::Result<()> {
-    let _alone = crate::alone();
+    let _cpu = sojourn_test_kit::budget::reserve_all();
     let rows = lose(Figure::Cut, 3)?;
     let nothing = [
         "acknowledged writes missing",

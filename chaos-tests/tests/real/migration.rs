@@ -5,7 +5,7 @@ use sojourn_chaos_tests::migration::{Plan, migrate, mishaps, world};
 
 #[test]
 fn nobody_notices_that_sessions_move_there_and_back() -> anyhow::Result<()> {
-    let _alone = crate::alone();
+    let _cpu = sojourn_test_kit::budget::reserve_all();
     if required("redis-server").is_none() {
         return Ok(());
     }
@@ -15,7 +15,7 @@ fn nobody_notices_that_sessions_move_there_and_back() -> anyhow::Result<()> {
 #[test]
 #[ignore = "three regions and two Sentinel failovers: run by .ci/full"]
 fn three_regions_migrate_through_a_region_loss_and_failovers_of_the_old_store() -> anyhow::Result<()> {
-    let _alone = crate::alone();
+    let _cpu = sojourn_test_kit::budget::reserve_all();
     if required("redis-server").is_none() {
         return Ok(());
     }
@@ -25,7 +25,7 @@ fn three_regions_migrate_through_a_region_loss_and_failovers_of_the_old_store() 
 #[test]
 #[ignore = "long scenario matrix: run by .ci/full"]
 fn mishaps_log_nobody_out() -> anyhow::Result<()> {
-    let _alone = crate::alone();
+    let _cpu = sojourn_test_kit::budget::reserve_all();
     if ["redis-server", "pgbouncer"].into_iter().any(|program| required(program).is_none()) {
         return Ok(());
     }

@@ -94,7 +94,6 @@ fn a_project_outside_follows_the_first_page_to_a_working_login() -> anyhow::Resu
     let tests = ["test", "--quiet", "--test", "store"];
     store.cargo(&[&tests[..], &["--no-run"]].concat(), node)?;
 
-    let _alone = crate::alone();
     cluster.start_all()?;
     logs_in_and_out(&shop, address)?;
     let said = store.cargo(&tests, node)?;

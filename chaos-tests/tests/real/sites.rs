@@ -10,7 +10,7 @@ fn logins_and_logouts_hold_in_all_regions_at_once() -> anyhow::Result<()> {
     if ["node", "npm", "python3", "php"].into_iter().any(|program| crate::app::required(program).is_none()) {
         return Ok(());
     }
-    let _alone = crate::alone();
+    let _cpu = sojourn_test_kit::budget::reserve_all();
     let world = Cluster::start(&Spec { nodes: 1, ..Spec::default() }.in_three_regions(DELAY))?;
     // All with the default settings.
     for setup in Setup::ALL {

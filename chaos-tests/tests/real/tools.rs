@@ -58,7 +58,7 @@ fn all_commands(program: &Path, port: u16, arguments: &[&str]) -> anyhow::Result
 
 #[test]
 fn the_tools_of_redis_work_at_any_node() -> anyhow::Result<()> {
-    let _alone = crate::alone();
+    let _cpu = sojourn_test_kit::budget::reserve_all();
     let programs = ["redis-cli", "redis-benchmark"].map(required);
     let [Some(cli), Some(benchmark)] = programs else { return Ok(()) };
     // One shard: two of three nodes lead nothing.

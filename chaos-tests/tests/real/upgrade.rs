@@ -7,7 +7,7 @@ fn upgrade_from(commit: &str) -> anyhow::Result<()> {
     if !released::are_available() {
         return Ok(());
     }
-    let _alone = crate::alone();
+    let _cpu = sojourn_test_kit::budget::reserve_all();
     let directory = tempfile::tempdir()?;
     upgrade_region(Some(&released::sojourn(commit, directory.path())?), 6, &mut |_| {})?.check()
 }

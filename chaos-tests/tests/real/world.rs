@@ -6,7 +6,7 @@ use sojourn_chaos_tests::world::{Figure, Plan, Row, measure};
 #[test]
 #[ignore = "long scenario matrix: run by .ci/full"]
 fn every_figure_of_a_world_is_measured() -> anyhow::Result<()> {
-    let _alone = crate::alone();
+    let _cpu = sojourn_test_kit::budget::reserve_all();
     // Those of lost regions have tests of their own.
     let figures = Figure::ALL.into_iter().filter(|figure| !matches!(figure, Figure::Geo | Figure::Cut));
     let plan = Plan { figures: figures.collect(), ..Plan::smoke(std::env::temp_dir()) };

@@ -18,7 +18,7 @@ pub async fn connect_hasty(builder: Builder) -> Client {
 /// The region of tests that harm no node: each works in namespaces of its own.
 pub async fn shared() -> &'static Region {
     static SHARED: OnceCell<Region> = OnceCell::const_new();
-    SHARED.get_or_init(|| Region::start_sharded(4)).await
+    SHARED.get_or_init(Region::start_shared).await
 }
 
 /// A client in a new namespace of the shared region.

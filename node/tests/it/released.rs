@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use sojourn_node::config::{NodeConfig, Texts};
 use sojourn_storage::env::{Clock, Env};
 use sojourn_test_kit::{
+    budget,
     cluster::in_process::{Node, unsynced},
     free_ports, released, said, until_found, until_ok,
 };
@@ -40,10 +41,6 @@ const FIFTH_RELEASE_DAY_MS: u64 = 1_798_869_600_000;
 
 /// How long a world may take to answer one question before that is asked again.
 const TRY_MAX: Duration = Duration::from_secs(20);
-
-/// Nine unoptimised nodes take most of a core even when idle, so several such clusters starve each other. Some fixtures also share
-/// their ports.
-static ONE_CLUSTER: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 /// The clock of this machine, set back to the day of a fixture.
 struct ThatDay {
@@ -145,7 +142,8 @@ async fn stop(nodes: Vec<Node>) {
 
 /// Opens the cluster in `NAME.tar.zst` and checks its contents.
 async fn opens(name: &str, env: fn() -> Env) {
-    let _alone = ONE_CLUSTER.lock().await;
+    // Some fixtures share their ports.
+    let _cpu = budget::reserve_all();
     let data = tempfile::tempdir().expect("a directory");
     unpack(decompressed(&format!("{name}.tar")), data.path()).expect("the data");
     let layout = serde_json::from_reader(File::open(data.path().join("world.json")).expect("a file")).expect("JSON");
@@ -312,7 +310,7 @@ async fn backups_of_the_fifth_release_restore_whole() {
 
 /// There is one backup of `COMMIT-stopped` for each area, and each is restored through a node of its area.
 async fn restores(commit: &str, env: fn() -> Env) {
-    let _alone = ONE_CLUSTER.lock().await;
+    let _cpu = budget::reserve(REGIONS.len());
     let data = tempfile::tempdir().expect("a directory");
     let layout = Layout { world: "7".to_owned(), base_port: free_ports(300), nodes: 1 };
     let nodes = start(&layout, data.path(), env).await;

@@ -1,7 +1,11 @@
 //! Turns a [`Spec`] into ports, directories and command lines. The layout is that of `sojourn dev`.
 
 use super::Spec;
-use crate::{Launch, free_ports};
+use crate::{
+    Launch,
+    budget::{self, Reservation},
+    free_ports,
+};
 use sojourn_node::config::environment_name;
 use std::{
     ffi::OsString,
@@ -30,10 +34,12 @@ pub(super) struct Layout {
     pub base_port: u16,
     pub directory: PathBuf,
     _temporary: Option<TempDir>,
+    _cpu: Reservation,
 }
 
 impl Layout {
     pub fn new(spec: &Spec) -> anyhow::Result<Self> {
+        let cpu = budget::reserve(spec.regions.len() * spec.nodes);
         let (directory, temporary) = match &spec.directory {
             Some(directory) => (directory.clone(), None),
             None => {
@@ -44,7 +50,7 @@ impl Layout {
         let base_port = free_ports(PORTS_PER_REGION * u16::try_from(spec.regions.len())?);
         // Processes run in the cluster's directory.
         let program = std::path::absolute(spec.binary()?)?;
-        Ok(Self { spec: spec.clone(), program, base_port, directory, _temporary: temporary })
+        Ok(Self { spec: spec.clone(), program, base_port, directory, _temporary: temporary, _cpu: cpu })
     }
 
     /// A node's addresses for peers, Redis clients, gRPC and HTTP. Nodes beyond the region's range get new free ports.

@@ -2,6 +2,7 @@
 //!
 //! Tests that need a node's internals use [`in_process`] instead.
 
+mod balance;
 mod binary;
 mod dev;
 pub mod in_process;
@@ -51,17 +52,18 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts a cluster, and waits until all its nodes serve.
+    /// Starts a cluster, and waits until all its nodes serve and its leaders are balanced.
     ///
     /// # Errors
     /// The binary does not build, or a node does not get ready; then the text has the end of its log.
     pub fn start(spec: &Spec) -> anyhow::Result<Self> {
         let mut cluster = Self::prepare(spec)?;
         cluster.start_all()?;
+        cluster.regions.iter().for_each(Region::wait_balanced);
         Ok(cluster)
     }
 
-    /// Assigns ports and directories, and starts no node.
+    /// Waits for the [CPU budget](crate::budget), assigns ports and directories, and starts no node.
     ///
     /// # Errors
     /// The binary does not build, or the directory cannot be created.

@@ -1,6 +1,6 @@
 //! A region of real nodes on the loopback, and what may happen to them.
 
-use super::{Cluster, Node, READY_TIMEOUT, Spec, Supervisor, layout::Layout};
+use super::{Cluster, Node, READY_TIMEOUT, Spec, Supervisor, balance::is_status_balanced, layout::Layout};
 use crate::{
     Child,
     client::{
@@ -12,10 +12,19 @@ use crate::{
 use anyhow::{Context, bail, ensure};
 use rustix::process::Signal;
 use sojourn_admin::api::{AddMember, Addresses, SpreadSlots, Status};
-use std::{net::SocketAddr, path::Path, sync::Arc, thread::sleep, time::Duration};
+use std::{
+    net::SocketAddr,
+    path::Path,
+    sync::Arc,
+    thread::sleep,
+    time::{Duration, Instant},
+};
 
 /// How long a node may take to hand its work over and end.
 const STOP_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// How long a new region may take to balance its leaders. A node retries a failed transfer after ten seconds.
+const BALANCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How often its status is looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -236,6 +245,17 @@ impl Region {
             ensure!(!ended, "node {} ended:\n{}", node.name, tail());
         }
         Ok(())
+    }
+
+    /// Waits until a new region has stopped transferring leaderships. It is no error if that is never seen: the status may need a login,
+    /// and shards keep their leaders while replication from another region lags.
+    pub(super) fn wait_balanced(&self) {
+        let deadline = Instant::now() + BALANCE_TIMEOUT;
+        let is_balancing =
+            || admin::get(self.first().http, "/v1/status").is_ok_and(|status| !is_status_balanced(&status));
+        while self.nodes.len() > 1 && Instant::now() < deadline && is_balancing() {
+            sleep(LOOK_EVERY);
+        }
     }
 
     /// Who leads the slot of `key`, as a running node knows it. Waits while its shard chooses a leader: one may hand over at

@@ -2,10 +2,9 @@
 
 use super::same::{Both, Compared};
 use crate::wire::{Client, shown};
-use sojourn_cluster::backend::{Backend, Topology};
+use sojourn_cluster::backend::Backend;
 use sojourn_core::{
     Command, Key, Op, Request,
-    placement::plan_leaders,
     policy::{FieldsFormat, Policy},
     region::DEFAULT_NAMESPACE,
 };
@@ -21,16 +20,6 @@ const SILENCE: Duration = Duration::from_millis(100);
 async fn until_all_replicas_run(region: &Region) {
     let shards = || region.alive().flat_map(|node| Vec::from_iter(node.store.topology().shards.values().cloned()));
     eventually("all replicas run", async || shards().all(|place| place.applied.is_some())).await;
-}
-
-/// A new region spreads its leaders during its first seconds. Each transfer leaves a shard without one for a moment, in which a node
-/// may invalidate keys that have not changed.
-async fn until_leaders_are_balanced(region: &Region) {
-    let is_balanced = |topology: &Topology| {
-        let planned = plan_leaders(&topology.region.placement, &topology.region.members.keys().copied().collect());
-        topology.shards.iter().all(|(shard, place)| place.leader == Some(planned[shard]))
-    };
-    eventually("leaders are balanced", async || region.alive().all(|node| is_balanced(&node.store.topology()))).await;
 }
 
 async fn tracking(region: &Region, node: usize, options: &str) -> Client {
@@ -51,7 +40,6 @@ async fn expect_invalid(client: &mut Client, key: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_read_is_told_to_be_old() {
     let region = Region::start().await;
-    until_leaders_are_balanced(&region).await;
     let mut writer = Client::connect(region.resp(1)).await;
     changes_of_other_nodes_are_told_once(&region, &mut writer).await;
     a_busy_client_hears_too(&region, &mut writer).await;

@@ -6,7 +6,12 @@ pub mod unsynced;
 
 pub use node::Node;
 
-use crate::{PATIENCE, eventually, free_ports, until_ok, until_seen};
+use super::balance::is_topology_balanced;
+use crate::{
+    PATIENCE,
+    budget::{self, Reservation},
+    eventually, free_ports, until_ok, until_seen,
+};
 use futures::future::join_all;
 use sojourn_client::{Builder, Client};
 use sojourn_cluster::{backend::Backend, node::RegionNode};
@@ -17,9 +22,11 @@ use std::{
     net::SocketAddr,
     ops::Range,
     path::{Path, PathBuf},
-    sync::atomic::{AtomicUsize, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
 };
-use tokio::sync::{Mutex, MutexGuard};
 
 /// How many nodes a region has.
 pub const NODES: usize = 3;
@@ -29,14 +36,11 @@ const LISTENS: [&str; 4] = ["listen.peers", "listen.resp", "listen.grpc", "liste
 
 const PORTS_PER_REGION: u16 = (NODES * LISTENS.len()) as u16;
 
-/// Two regions on a small machine starve each other of the time that elections need.
-static ALONE: Mutex<()> = Mutex::const_new(());
-
 /// A region; its nodes crash when this is dropped, or end in order by [`Region::stop`].
 pub struct Region {
     members: Vec<Member>,
     directory: PathBuf,
-    _alone: Option<MutexGuard<'static, ()>>,
+    _cpu: Option<Arc<Reservation>>,
 }
 
 struct Member {
@@ -59,25 +63,31 @@ fn configured(texts: &Texts) -> NodeConfig {
 }
 
 impl Region {
-    /// Starts one with four shards, once no other that was started in this way runs, and waits until it is ready.
+    /// Starts one with four shards within the [CPU budget](crate::budget), and waits until it is ready and its leaders are balanced.
     pub async fn start() -> Self {
         Self::start_with(|_| ()).await
     }
 
     /// The same with configurations that `change` was shown.
     pub async fn start_with(change: impl Fn(&mut NodeConfig)) -> Self {
-        let alone = ALONE.lock().await;
-        let mut region = Self::prepare("na", free_ports(PORTS_PER_REGION), 4, &[]);
-        region._alone = Some(alone);
-        region.members.iter_mut().for_each(|member| change(&mut member.config));
-        region.start_all().await;
-        region
+        Self::start_single(4, Some(budget::reserve(NODES)), change).await
     }
 
-    /// Starts one with so many shards beside whatever else runs, and waits until it is ready.
+    /// The same with so many shards.
     pub async fn start_sharded(shards: u32) -> Self {
-        let mut region = Self::prepare("na", free_ports(PORTS_PER_REGION), shards, &[]);
+        Self::start_single(shards, Some(budget::reserve(NODES)), |_| ()).await
+    }
+
+    /// Starts one for many tests. It is outside the budget, because it never ends and so would never return its reservation.
+    pub async fn start_shared() -> Self {
+        Self::start_single(4, None, |_| ()).await
+    }
+
+    async fn start_single(shards: u32, cpu: Option<Reservation>, change: impl Fn(&mut NodeConfig)) -> Self {
+        let mut region = Self::prepare("na", free_ports(PORTS_PER_REGION), shards, &[], cpu.map(Arc::new));
+        region.members.iter_mut().for_each(|member| change(&mut member.config));
         region.start_all().await;
+        region.until_balanced().await;
         region
     }
 
@@ -91,11 +101,13 @@ impl Region {
         let mut started = Self::prepare_world(regions);
         join_all(started.iter_mut().map(Self::revive_all)).await;
         join_all(started.iter().map(Self::until_ready)).await;
+        join_all(started.iter().map(Self::until_balanced)).await;
         started
     }
 
     /// The same, none of which is started.
     pub fn prepare_world<const N: usize>(regions: [(&str, u32); N]) -> [Self; N] {
+        let cpu = Arc::new(budget::reserve(N * NODES));
         let ports = regions.map(|_| free_ports(PORTS_PER_REGION));
         let entrances = (0..N).map(|id| format!("{id}:{}=127.0.0.1:{}", regions[id].0, ports[id]));
         let entrances = entrances.collect::<Vec<_>>().join(",");
@@ -109,11 +121,11 @@ impl Region {
                 ("world.sweep_interval", "1s"),
                 ("world.regions", &entrances),
             ];
-            Self::prepare(name, ports[id], shards, &world)
+            Self::prepare(name, ports[id], shards, &world, Some(cpu.clone()))
         })
     }
 
-    fn prepare(name: &str, first_port: u16, shards: u32, more: &[(&str, &str)]) -> Self {
+    fn prepare(name: &str, first_port: u16, shards: u32, more: &[(&str, &str)], cpu: Option<Arc<Reservation>>) -> Self {
         let directory = directory();
         let listens = |node: usize| {
             [0, 1, 2, 3].map(|at| format!("127.0.0.1:{}", usize::from(first_port) + node * LISTENS.len() + at))
@@ -136,7 +148,7 @@ impl Region {
             let texts: Texts = texts.map(|(key, value)| (key.to_owned(), value)).collect();
             Member { config: configured(&texts), texts, alive: None }
         });
-        Self { members: members.collect(), directory, _alone: None }
+        Self { members: members.collect(), directory, _cpu: cpu }
     }
 
     /// Makes the region forget the others of its world from its next start on; what it was told of them.
@@ -235,6 +247,11 @@ impl Region {
             node.host.is_ready() && topology.region.world != 0 && are_led
         };
         eventually("the region is ready", async || self.alive().all(is_ready)).await;
+    }
+
+    async fn until_balanced(&self) {
+        let is_balanced = |node: &RegionNode| is_topology_balanced(&node.store.topology());
+        eventually("leaders are balanced", async || self.alive().all(is_balanced)).await;
     }
 
     /// The node that leads a shard, once there is one: leaders may change at any time where machines are busy.
