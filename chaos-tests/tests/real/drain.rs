@@ -37,6 +37,7 @@ const DRAINED_MAX: Duration = Duration::from_secs(180);
 const READING_TIME: Duration = Duration::from_millis(20);
 
 #[test]
+#[ignore = "nine nodes under load: run by .ci/full"]
 fn a_region_is_drained_while_its_sessions_are_used_everywhere() -> anyhow::Result<()> {
     let _cpu = sojourn_test_kit::budget::reserve_all();
     let mut world = Cluster::start(&Spec::default().in_three_regions(Duration::from_millis(10)))?;

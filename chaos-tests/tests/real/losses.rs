@@ -15,6 +15,7 @@ fn row<'a>(rows: &'a [Row], what: &str) -> anyhow::Result<&'a Row> {
 }
 
 #[test]
+#[ignore = "a failover and a failback under load: run by .ci/full"]
 fn what_waited_for_another_region_is_there_when_its_own_is_lost_and_when_it_is_back() -> anyhow::Result<()> {
     let _cpu = sojourn_test_kit::budget::reserve_all();
     let rows = lose(Figure::Geo, 1)?;
@@ -25,6 +26,7 @@ fn what_waited_for_another_region_is_there_when_its_own_is_lost_and_when_it_is_b
 }
 
 #[test]
+#[ignore = "nine nodes under load: run by .ci/full"]
 fn what_is_missing_of_a_lost_region_is_reported_and_settled_when_it_is_back() -> anyhow::Result<()> {
     let _cpu = sojourn_test_kit::budget::reserve_all();
     let rows = lose(Figure::Cut, 3)?;

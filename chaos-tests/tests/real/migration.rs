@@ -4,6 +4,7 @@ use crate::app::required;
 use sojourn_chaos_tests::migration::{Plan, migrate, mishaps, world};
 
 #[test]
+#[ignore = "every phase twice, with faults: run by .ci/full"]
 fn nobody_notices_that_sessions_move_there_and_back() -> anyhow::Result<()> {
     let _cpu = sojourn_test_kit::budget::reserve_all();
     if required("redis-server").is_none() {

@@ -13,22 +13,25 @@ fn upgrade_from(commit: &str) -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "not the latest release: run by .ci/full"]
 fn users_do_not_notice_an_upgrade_from_the_first_release() -> anyhow::Result<()> {
     upgrade_from(released::FIRST)
 }
 
 #[test]
-#[ignore = "the releases before and after it run in the gate: run by .ci/full"]
+#[ignore = "not the latest release: run by .ci/full"]
 fn users_do_not_notice_an_upgrade_from_the_second_release() -> anyhow::Result<()> {
     upgrade_from(released::SECOND)
 }
 
 #[test]
+#[ignore = "not the latest release: run by .ci/full"]
 fn users_do_not_notice_an_upgrade_from_the_third_release() -> anyhow::Result<()> {
     upgrade_from(released::THIRD)
 }
 
 #[test]
+#[ignore = "not the latest release: run by .ci/full"]
 fn users_do_not_notice_an_upgrade_from_the_fourth_release() -> anyhow::Result<()> {
     upgrade_from(released::FOURTH)
 }

@@ -24,6 +24,7 @@ async fn shift(region: &Region, slot: Slot, shards: u32) {
 }
 
 #[tokio::test]
+#[ignore = "six nodes under load: run by .ci/full"]
 async fn slots_move_in_both_regions_while_their_sessions_are_used_from_both() {
     let [na, eu] = Region::start_two().await;
     let clients = [connect(&na).await, connect(&eu).await];

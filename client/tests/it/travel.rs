@@ -21,6 +21,7 @@ fn id(name: &str) -> SessionId {
 }
 
 #[tokio::test]
+#[ignore = "nine nodes under load: run by .ci/full"]
 async fn sessions_move_while_they_are_used() {
     let [mut na, eu, apac] = Region::start_world([("na", 2), ("eu", 3), ("apac", 1)]).await;
     for region in [&na, &eu, &apac] {

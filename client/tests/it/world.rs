@@ -72,6 +72,7 @@ async fn sessions_of_one_region_are_used_and_ended_from_the_other() {
 }
 
 #[tokio::test]
+#[ignore = "waits for digest comparisons: run by .ci/full"]
 async fn a_copy_that_was_lost_is_noticed_and_taken_anew() {
     let [na, eu] = Region::start_two().await;
     let in_na = connect(&na).await;
@@ -92,6 +93,7 @@ async fn a_copy_that_was_lost_is_noticed_and_taken_anew() {
 }
 
 #[tokio::test]
+#[ignore = "waits for tombstone collection: run by .ci/full"]
 async fn tombstones_go_once_all_regions_know_of_them_and_not_before() {
     let [na, mut eu] = Region::start_two().await;
     let hold = async |na: &Region, eu: &Region| (na.tombstones().await, eu.tombstones().await) == (Some(1), Some(1));

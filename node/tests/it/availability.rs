@@ -2,12 +2,12 @@
 
 use sojourn_test_kit::{
     client::cli::entry,
-    cluster::{CONTINENTS, eu, na},
+    cluster::{eu, na},
     until, until_found,
 };
-use std::thread;
 
 #[test]
+#[ignore = "nine nodes: run by .ci/full"]
 fn a_region_that_loses_its_quorum_is_failed_over() {
     let cluster = crate::spec_with_defaults("na,eu,apac", 3).dev();
     let status = || cluster.shown_at(eu(0) + 1, &["region", "status"]);
@@ -41,22 +41,4 @@ fn a_key_of_a_lost_region_fails_alone_in_its_pipeline() {
             assert!(replies[1].starts_with("-CLUSTERDOWN"), "{replies:?}");
         }
     }
-}
-
-#[test]
-#[ignore = "allows no error during a whole failover: run by .ci/full"]
-fn a_successor_forwards_writes_to_a_healthy_region_while_it_takes_over() {
-    let cluster = crate::spec("na,eu,apac", 1).delays(CONTINENTS).dev();
-    // The nearest region succeeds apac.
-    assert_eq!(cluster.answer_at(na(0), "SET traveller 0"), "+OK");
-    cluster.wait_for_count(eu(0), 1);
-    cluster.dev(&["kill", "apac"]).done();
-    let phase =
-        || entry(&cluster.shown_at(eu(0) + 1, &["region", "status"])["regions"], "region", "apac")["phase"].clone();
-    thread::scope(|scope| {
-        let failover = scope.spawn(|| until("apac is failed over", || phase() == "open"));
-        for count in (1..).take_while(|_| !failover.is_finished()) {
-            assert_eq!(cluster.redis_at(eu(0), "INCR traveller"), format!(":{count}"));
-        }
-    });
 }

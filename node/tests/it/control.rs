@@ -18,6 +18,7 @@ const HEARD_MAX: Duration = Duration::from_secs(3);
 const REGIONS: [(&str, u16); 3] = [("na", 2), ("eu", 102), ("apac", 202)];
 
 #[test]
+#[ignore = "nine nodes: run by .ci/full"]
 fn three_regions_agree_and_decide_over_a_lost_one() {
     let began = Instant::now();
     let world = crate::spec("na,eu,apac", 3).dev();
@@ -204,6 +205,7 @@ fn a_failback_waits_until_the_region_has_caught_up() {
 }
 
 #[test]
+#[ignore = "waits for a failover and a slow link: run by .ci/full"]
 fn a_caller_that_does_not_wait_is_not_refused_because_of_lag() {
     let world = with_lagging_region("set", &["--delay", "1600ms"]);
     let epoch = || region(&status_at(&world, 102), "na")["epoch"].clone();

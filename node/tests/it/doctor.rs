@@ -51,6 +51,7 @@ fn every_alert_has_a_page_that_names_it() {
 }
 
 #[test]
+#[ignore = "nine nodes and twenty Prometheus scrapes: run by .ci/full"]
 fn a_world_is_well_until_a_node_is_lost_and_mended_as_the_doctor_says() {
     let directory = tempfile::tempdir().expect("a directory");
     // Remedies are for who stands where `sojourn dev` was started.

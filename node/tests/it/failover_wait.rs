@@ -38,16 +38,3 @@ fn requests_wait_for_the_successor_unless_their_connection_is_shared() {
         assert!(replies[0].starts_with("-CLUSTERDOWN") && replies[1..] == [":1", ":1"], "{replies:?}");
     });
 }
-
-#[test]
-fn a_pause_of_the_clients_own_region_fails_no_request() {
-    let cluster = &crate::spec("na,eu,apac", 1).flags(&["--wan-delay", "150ms"]).dev();
-    assert_eq!(cluster.served_at(na(0), "SET far 0 EX 60"), "+OK");
-    assert_eq!(cluster.served_at(eu(0), "GET far"), "0");
-    scope(|scope| {
-        scope.spawn(|| (1..=8).for_each(|count| assert_eq!(cluster.redis_at(eu(0), "INCR far"), format!(":{count}"))));
-        cluster.dev(&["stop", "eu-0"]).done();
-        sleep(Duration::from_millis(2_200));
-        cluster.dev(&["cont", "eu-0"]).done();
-    });
-}

@@ -72,7 +72,7 @@ fn spec(regions: &str, nodes: usize) -> Spec {
     if spec.regions.len() > 2 { spec.set("world.lease", "10s") } else { spec }
 }
 
-/// The same with the default lease.
+/// The same with the default lease, for tests that wait for an automatic failover.
 fn spec_with_defaults(regions: &str, nodes: usize) -> Spec {
     Spec { cli: Some(program().into()), ..Spec::new(regions, nodes).program(program()) }
 }

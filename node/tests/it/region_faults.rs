@@ -54,13 +54,14 @@ fn region(world: &Cluster, name: &str) -> Value {
     entry(&world.shown_at(EU + 1, &["region", "status"])["regions"], "region", name).clone()
 }
 
-/// Declares the two tests of a scenario, which gets a cluster that was started from this spec.
+/// Declares the two tests of a scenario, which gets a cluster that was started from this spec. Attributes are for the new cluster.
 macro_rules! in_new_and_upgraded_clusters {
-    ($scenario:ident, $spec:expr) => {
+    ($(#[$attribute:meta])* $scenario:ident, $spec:expr) => {
         mod $scenario {
             use super::*;
 
             #[test]
+            $(#[$attribute])*
             fn in_a_new_cluster() {
                 $scenario(&$spec.dev());
             }
@@ -76,10 +77,13 @@ macro_rules! in_new_and_upgraded_clusters {
     };
 }
 
-in_new_and_upgraded_clusters!(replication_in_an_area_goes_on_after_a_missed_failover, small());
+in_new_and_upgraded_clusters!(
+    #[ignore = "three failovers: run by .ci/full"]
+    replication_in_an_area_goes_on_after_a_missed_failover,
+    crate::spec_with_defaults("na,eu,apac", 1)
+);
 
 fn replication_in_an_area_goes_on_after_a_missed_failover(cluster: &Cluster) {
-    cluster.done(&["region", "policy", "--lease", "2s"]);
     cluster.done(&["region", "areas", "set", "west=na,eu", "east=apac"]);
     cluster.set_default(&[("stay", "area")]);
     cluster.dev(&["kill", "na"]).done();
@@ -104,7 +108,11 @@ fn replication_in_an_area_goes_on_after_a_missed_failover(cluster: &Cluster) {
     cluster.all(NA, 100, "EXPIRE new:{} 7200", ":1");
 }
 
-in_new_and_upgraded_clusters!(a_write_before_a_move_on_both_sides_of_a_partition_is_logged, small());
+in_new_and_upgraded_clusters!(
+    #[ignore = "waits out a long lease: run by .ci/full"]
+    a_write_before_a_move_on_both_sides_of_a_partition_is_logged,
+    small()
+);
 
 fn a_write_before_a_move_on_both_sides_of_a_partition_is_logged(cluster: &Cluster) {
     const COUNT: usize = 4;
@@ -135,7 +143,11 @@ fn a_write_before_a_move_on_both_sides_of_a_partition_is_logged(cluster: &Cluste
     until("all regions agree", || [NA, EU, APAC].iter().all(|port| cluster.answer_at(*port, "GET s:0") == "last"));
 }
 
-in_new_and_upgraded_clusters!(active_users_stay_logged_in_after_a_forced_failover, crate::spec("na,eu", 1));
+in_new_and_upgraded_clusters!(
+    #[ignore = "waits for sessions to expire: run by .ci/full"]
+    active_users_stay_logged_in_after_a_forced_failover,
+    crate::spec("na,eu", 1)
+);
 
 fn active_users_stay_logged_in_after_a_forced_failover(cluster: &Cluster) {
     const COUNT: usize = 20;
@@ -176,7 +188,11 @@ fn active_users_stay_logged_in_after_a_forced_failover(cluster: &Cluster) {
     assert_eq!(cluster.json(&["region", "conflicts"]), Value::Array(Vec::new()));
 }
 
-in_new_and_upgraded_clusters!(the_control_group_survives_what_the_data_survives, crate::spec("na,eu,apac", 3));
+in_new_and_upgraded_clusters!(
+    #[ignore = "nine nodes: run by .ci/full"]
+    the_control_group_survives_what_the_data_survives,
+    crate::spec_with_defaults("na,eu,apac", 3)
+);
 
 fn the_control_group_survives_what_the_data_survives(cluster: &Cluster) {
     const LEASE: Duration = Duration::from_secs(3);
@@ -254,6 +270,7 @@ fn a_lost_region_brings_back_no_session_from_before_a_clear() {
 }
 
 #[test]
+#[ignore = "five regions and two failovers: run by .ci/full"]
 fn a_clear_is_not_confirmed_while_one_lost_region_could_take_over_from_another() {
     let world = crate::spec("na,eu,apac,sa,af", 1).dev();
     assert_eq!(world.answer_at(EU, "SET s value EX 3600"), "+OK");
@@ -282,6 +299,7 @@ fn a_clear_is_not_confirmed_while_one_lost_region_could_take_over_from_another()
 }
 
 #[test]
+#[ignore = "waits for streams to time out: run by .ci/full"]
 fn a_move_needs_its_destination_but_no_third_region() {
     let cluster = small().dev();
     cluster.done(&["region", "policy", "--failover", "operator"]);

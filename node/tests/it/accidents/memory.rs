@@ -81,6 +81,7 @@ fn one_full_node_makes_all_refuse_new_sessions_until_it_is_gone() {
 }
 
 #[test]
+#[ignore = "waits for the memory guard in two regions: run by .ci/full"]
 fn a_full_region_replicates_only_logouts_and_catches_up_later() {
     let world = crate::spec("na,eu", 1).dev();
     let held_in_na = || world.json(&["session", "list", "--show-ids"]).to_string();

@@ -158,6 +158,7 @@ async fn a_panic_during_compaction_is_reported_as_corruption() {
 }
 
 #[test]
+#[ignore = "the gate has another rebuild: run by .ci/full"]
 fn a_file_that_makes_the_engine_panic_leads_to_a_rebuild() {
     let world = crate::spec("na", 3).dev();
     assert_eq!(world.answer_at(na(0), "SET sess:1 kept"), "+OK");

@@ -31,6 +31,7 @@ fn unreplicated_copies_undo_neither_saves_nor_logouts_of_the_successor() {
 }
 
 #[test]
+#[ignore = "a migration, a failover and a failback: run by .ci/full"]
 fn an_unreplicated_copy_does_not_replace_a_save_after_a_forced_advance() {
     let Some(store) = start_redis() else { return };
     let world = in_phase_3(&format!("redis://{}", store.address), &["1"]);

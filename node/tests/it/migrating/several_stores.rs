@@ -19,6 +19,7 @@ struct Story {
 }
 
 #[test]
+#[ignore = "migrates three stores there and back: run by .ci/full"]
 fn each_region_migrates_from_its_own_store_and_back() {
     let [Some(na), Some(eu), Some(apac)] = REGIONS.map(|_| start_redis()) else { return };
     let world = crate::spec("na,eu,apac", 1).dev();

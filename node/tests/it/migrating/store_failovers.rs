@@ -35,6 +35,7 @@ async fn postgresql_is_given_what_went_to_its_former_primary() {
 }
 
 #[tokio::test]
+#[ignore = "the gate has this scenario with PostgreSQL: run by .ci/full"]
 async fn mariadb_is_given_what_went_to_its_former_primary() {
     let Some(_installed) = required("mariadbd") else { return };
     let sql = |server: &Server, text: &str| {

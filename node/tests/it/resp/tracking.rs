@@ -240,6 +240,7 @@ async fn tracking_is_described_as_redis_does() {
 
 /// Its last node still answers, but cannot send the logouts that the region has acknowledged.
 #[test]
+#[ignore = "six nodes and three invalidation periods: run by .ci/full"]
 fn caches_are_invalidated_while_another_region_has_no_quorum() {
     let world = crate::spec("na,eu", 3).dev();
     let lines = until_seen("all replicas run", || {
