@@ -3,7 +3,9 @@
 
 mkdir -p target
 step_times=$PWD/target/step-times.txt
+failed_checks=$PWD/target/failed-checks.txt
 : >"$step_times"
+: >"$failed_checks"
 
 # Runs a command as a named step and prints its duration. The script ends at the first step that fails.
 step() {
@@ -15,15 +17,23 @@ step() {
     printf '%5d s  %s\n' $((SECONDS - started)) "$name" >>"$step_times"
 }
 
+# A step that no later one depends on. If it fails, the script goes on and `conclude` fails, so that one run shows all failures.
+check() {
+    (step "$@") || echo "FAILED: $1" >>"$failed_checks"
+}
+
 # Ends a run with the duration of each step, longest first. Some steps overlap.
-show_step_times() {
+conclude() {
     sort -rn "$step_times"
+    if [ -s "$failed_checks" ]; then
+        cat "$failed_checks"
+        exit 1
+    fi
     echo "passed in $SECONDS s"
 }
 
-lint_rust() {
-    step "formatting" cargo fmt --all --check
-    step "clippy" cargo clippy --locked --workspace --all-targets -- -D warnings
+clippy() {
+    cargo clippy --locked --workspace --all-targets -- -D warnings
 }
 
 # Makes a skipped test fail, and names the directory with the programs of released builds.
