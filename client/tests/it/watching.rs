@@ -128,15 +128,20 @@ async fn a_watch_goes_on_through_the_death_of_leaders_and_of_its_own_node() {
     told_once(&mut watched, last.clone()).await;
 
     // The client's watch was on any node: it tells everything, or that it lagged, and goes on in either case.
-    let id = client.create(NewSession::new()).await.expect("created").id;
-    let (mut left, mut lagged) = (last, false);
-    loop {
+    // Shards report independently, so a later change does not show that all earlier ones have arrived.
+    let mut left = last;
+    while !left.is_empty() {
         match next(&mut moved).await {
-            Event::Changed(change) if change.id == id => break,
             Event::Changed(change) => drop(left.remove(change.id.expose())),
-            Event::Lagged => lagged = true,
+            Event::Lagged => break,
             Event::Started => panic!("a watch starts once"),
         }
     }
-    assert!(lagged || left.is_empty());
+    let id = client.create(NewSession::new()).await.expect("created").id;
+    loop {
+        match next(&mut moved).await {
+            Event::Changed(change) if change.id == id => break,
+            event => assert_ne!(event, Event::Started, "a watch starts once"),
+        }
+    }
 }
