@@ -12,7 +12,7 @@ use sojourn_node::config::{NodeConfig, Texts};
 use sojourn_storage::env::{Clock, Env};
 use sojourn_test_kit::{
     budget,
-    cluster::in_process::{Node, unsynced},
+    cluster::in_process::{NODES, Node, unsynced},
     free_ports, released, said, until_found, until_ok,
 };
 use std::{
@@ -142,8 +142,7 @@ async fn stop(nodes: Vec<Node>) {
 
 /// Opens the cluster in `NAME.tar.zst` and checks its contents.
 async fn opens(name: &str, env: fn() -> Env) {
-    // Some fixtures share their ports.
-    let _cpu = budget::reserve_all();
+    let _cpu = budget::reserve(REGIONS.len() * NODES);
     let data = tempfile::tempdir().expect("a directory");
     unpack(decompressed(&format!("{name}.tar")), data.path()).expect("the data");
     let layout = serde_json::from_reader(File::open(data.path().join("world.json")).expect("a file")).expect("JSON");
@@ -270,6 +269,8 @@ async fn clusters_of_the_first_two_releases_open_whole() {
 #[tokio::test]
 #[ignore = "eight clusters of nine nodes: run by .ci/full"]
 async fn clusters_of_unreleased_builds_open_whole() {
+    // They use the same ports as the clusters of releases.
+    let _cpu = budget::reserve_all();
     for format in [4, 5, 6, 7, 8, 9, 10, 11] {
         opens(&format!("format-{format}-stopped"), env::<EARLIER_DAY_MS>).await;
     }
