@@ -196,6 +196,8 @@ const steps = {
 
   async "the page of a frozen or dead node points to the others, and goes on after"(page) {
     for (const fault of ["stop", "kill"]) {
+      // The page offers only nodes that were ready in its last update.
+      await row(page, "na-1").getByText("ready").waitFor();
       dev(fault, "na-0");
       await headline(page, "na-0 is not responding");
       assert.match(await page.getByRole("link", { name: "Open na-1" }).getAttribute("href"), /^\/\/127.0.0.1:\d+\/dashboard$/);
