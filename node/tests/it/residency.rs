@@ -28,7 +28,7 @@ struct Story {
 
 #[test]
 fn no_byte_of_a_session_is_on_a_disk_outside_its_area() {
-    let world = crate::spec_with_defaults("na,eu,apac,north", 1).dev();
+    let world = crate::spec("na,eu,apac,north", 1).dev();
     let story = Story { world, marks: RefCell::default() };
     story.what_was_everywhere_is_erased();
     story.sessions_come_in_by_every_way();
