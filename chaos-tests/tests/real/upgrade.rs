@@ -7,28 +7,36 @@ fn upgrade_from(commit: &str) -> anyhow::Result<()> {
     if !released::are_available() {
         return Ok(());
     }
-    let _alone = crate::alone();
+    let _cpu = sojourn_test_kit::budget::reserve_all();
     let directory = tempfile::tempdir()?;
     upgrade_region(Some(&released::sojourn(commit, directory.path())?), 6, &mut |_| {})?.check()
 }
 
 #[test]
+#[ignore = "not the latest release: run by .ci/full"]
 fn users_do_not_notice_an_upgrade_from_the_first_release() -> anyhow::Result<()> {
     upgrade_from(released::FIRST)
 }
 
 #[test]
-#[ignore = "the releases before and after it run in the gate: run by .ci/full"]
+#[ignore = "not the latest release: run by .ci/full"]
 fn users_do_not_notice_an_upgrade_from_the_second_release() -> anyhow::Result<()> {
     upgrade_from(released::SECOND)
 }
 
 #[test]
+#[ignore = "not the latest release: run by .ci/full"]
 fn users_do_not_notice_an_upgrade_from_the_third_release() -> anyhow::Result<()> {
     upgrade_from(released::THIRD)
 }
 
 #[test]
+#[ignore = "not the latest release: run by .ci/full"]
 fn users_do_not_notice_an_upgrade_from_the_fourth_release() -> anyhow::Result<()> {
     upgrade_from(released::FOURTH)
+}
+
+#[test]
+fn users_do_not_notice_an_upgrade_from_the_fifth_release() -> anyhow::Result<()> {
+    upgrade_from(released::FIFTH)
 }
