@@ -18,7 +18,7 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Commands {
-    /// Brings about one fault at a time in three regions while users visit, and says what they noticed.
+    /// Injects faults into three regions while users visit, and counts the harm to them.
     Faults(sojourn_chaos_tests::faults::FaultsArgs),
     /// Feeds every parser with broken input, of which none may panic.
     Fuzz(sojourn_chaos_tests::fuzz::FuzzArgs),

@@ -1,208 +1,214 @@
-//! One fault at a time in a world of real nodes while users visit, and what they notice: `chaos-tests faults`.
+//! The drills, `chaos-tests faults`: what users notice of faults, on real nodes and real TCP. See `docs/drills.md`.
 //!
-//! The world begins with the build of the second release and is upgraded node by node. Then each kind of fault happens once in a round, at
-//! places that a seed chooses. The run fails if a visit is lost, a session comes back or ends early, or a user is not served while a fault
-//! lasts. How long users wait is measured and not judged.
+//! `rows` pairs each `fault` with its `contract`. The `stage` runs it while `users` visit, and records a `history`. The `judge` counts
+//! the harm in it, and the `report` fails the run unless `expected_failures` names every violation.
 
-mod copies;
-mod kinds;
-mod region_faults;
+mod arguments;
+mod balancer;
+mod cluster;
+mod contract;
+mod expected_failures;
+mod fault;
+mod history;
+mod inject;
+mod judge;
+mod load;
+mod machine;
+mod mounts;
+mod network;
+mod operator;
+mod plan;
 mod report;
-mod small_disk;
+mod rows;
+mod stage;
+mod topology;
+mod users;
 
-use crate::{figures::tell, upgrade::finalize};
-use anyhow::Context;
-use clap::Parser;
-use copies::Copies;
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
-use report::Report;
-use small_disk::SmallDisk;
-use sojourn_core::lease::LEASE_MS_DEFAULT;
-use sojourn_test_kit::{
-    cluster::{Cluster, Node, Region, Spec, sojourn_binary},
-    released,
-    workload::{self, Counts, LogoutWay, Options, User, Workload},
-};
+pub use arguments::FaultsArgs;
+
+use crate::figures::{save, table, tell};
+use anyhow::{Context, anyhow};
+use contract::Check;
+use fault::Abilities;
+use network::{Dns, Namespaces, Network, Proxies, Transport};
+use plan::Drill;
+use rand::{SeedableRng, rngs::StdRng};
+use report::{Entry, Report, Verdict};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use sojourn_test_kit::{cluster::sojourn_binary, released};
+use stage::Stage;
 use std::{
-    collections::BTreeSet,
     io::{Write, stdout},
-    thread::sleep,
+    path::{Path, PathBuf},
+    process::Command,
+    sync::Arc,
     time::{Duration, Instant},
 };
+use tokio::signal::unix::{SignalKind, signal};
 
-const REGIONS: usize = 3;
-const NODES: usize = 3;
-
-/// Users ask the first nodes of a region. The last one may be frozen, which those who ask it would notice for as long as that lasts.
-const ASKED: usize = 2;
-
-/// Of each region, so many users stay at home, and so many travel to the next region.
-const USERS: usize = 2;
-
-/// Brings about one fault at a time in three regions while users visit.
-#[derive(Debug, Parser)]
-pub struct FaultsArgs {
-    /// Begin rounds for so long. With 0, each fault happens once.
-    #[arg(long, default_value_t = 60)]
-    minutes: u64,
-    /// How long the way from one region to another takes.
-    #[arg(long, default_value_t = 40)]
-    delay_ms: u64,
-    /// Chooses order and places [default: any]
-    #[arg(long)]
-    seed: Option<u64>,
-    /// Only faults whose line in the table has this text.
-    #[arg(long, value_name = "TEXT", default_value = "")]
-    only: String,
-}
-
-/// A world in use.
-struct Stage {
-    // Before the world: they end first.
-    visitors: Vec<Workload>,
-    copies: Copies,
-    world: Cluster,
-    /// That of the last node of the last region.
-    small_disk: Option<SmallDisk>,
-    report: Report,
-    /// Between regions, one way.
-    delay: Duration,
-    has_failed_back: bool,
-}
-
-/// Runs it and prints the table.
+/// Runs the drills and prints the report. The calling thread stays in the run's namespaces.
 ///
 /// # Errors
-/// A node does not start, a user is not served, or a promise was broken.
+/// The first binary violates the contract unexpectedly, a drill cannot be completed, or the run is interrupted.
 pub fn run(args: &FaultsArgs) -> anyhow::Result<()> {
-    // Before any process is started, so that all of them see it.
-    let small_disk = SmallDisk::mount().inspect_err(|error| tell(&format!("No disk gets full: {error:#}"))).ok();
-    let unpacked = tempfile::tempdir()?;
-    let program =
-        released::are_configured().then(|| released::sojourn(released::SECOND, unpacked.path())).transpose()?;
-    let is_upgrade = program.is_some();
-    if !is_upgrade {
-        tell("SOJOURN_RELEASED is not set: nodes are restarted instead of upgraded");
+    if args.list {
+        return list();
     }
-    let region = Spec { program, nodes: NODES, ..Spec::default() };
-    let delay = Duration::from_millis(args.delay_ms);
-    let world = Cluster::start(&region.in_three_regions(delay))?;
-    let mut stage = Stage::set(world, small_disk, delay)?;
-    let played = stage.restart_all(is_upgrade).and_then(|()| stage.play(args)).and_then(|()| stage.look_at_all());
-    writeln!(stdout(), "{}", stage.report)?;
-    played.and_then(|()| stage.report.check()).inspect_err(|_| tell(&stage.world.tails()))
+    let given = if args.binary.is_empty() { vec![sojourn_binary()?] } else { args.binary.clone() };
+    let programs = given.iter().map(|program| resolve(program)).collect::<anyhow::Result<Vec<_>>>()?;
+    let unpacked = tempfile::tempdir()?;
+    let old_release = match &args.upgrade_from {
+        Some(program) => Some(resolve(program)?),
+        None => released::are_configured().then(|| released::sojourn(released::FOURTH, unpacked.path())).transpose()?,
+    };
+    // Each waiting page holds a connection.
+    let files = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files })?;
+
+    // Before the runtime starts its threads, which inherit the namespaces.
+    let mounts = mounts::Private::enter().ok();
+    let namespaces = if args.emulated { Err(anyhow!("--emulated")) } else { Namespaces::enter(args.nodes.into()) };
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+
+    let seed = args.seed.unwrap_or_else(|| rand::random_range(0..1_000_000));
+    let setup = describe_setup(args, seed, namespaces.as_ref().err(), mounts.is_some());
+    tell(&setup);
+    let report = Report { setup, binaries: labels(&given), entries: Vec::new() };
+    let network = Arc::new(runtime.block_on(connect(args, namespaces.ok(), mounts))?);
+    let abilities = Abilities {
+        nodes: network.nodes,
+        real_tcp: network.is_real(),
+        dns: network.dns.is_some(),
+        mounts: mounts.is_some(),
+        strace: mounts.is_some() && sojourn_test_kit::run(Command::new("strace").arg("-V")).is_ok(),
+        old_release: old_release.is_some(),
+    };
+    let (old_release, rate) = (old_release.as_deref(), args.rate.into());
+    let stages = programs.iter().map(|program| Stage {
+        network: network.clone(),
+        mounts,
+        program,
+        old_release,
+        rate,
+        cluster: None,
+    });
+    let mut run = Run { args, abilities, report };
+    let played = runtime.block_on(until_interrupted(run.play(stages, seed)));
+    runtime.shutdown_background();
+    if !run.report.entries.is_empty() {
+        writeln!(stdout(), "{}", run.report)?;
+        save(args.json.as_deref(), &serde_json::to_string_pretty(&run.report)?)?;
+    }
+    played.and_then(|()| run.report.check())
 }
 
-impl Stage {
-    fn set(world: Cluster, small_disk: Option<SmallDisk>, delay: Duration) -> anyhow::Result<Self> {
-        let asked = |region: usize| &world.regions()[region % REGIONS].nodes()[..ASKED];
-        let routes = (0..REGIONS).flat_map(|home| [[asked(home), asked(home)], [asked(home), asked(home + 1)]]);
-        let options =
-            Options { logouts: LogoutWay::PLAIN, expected_errors: &["out of disk space"], ..Options::default() };
-        let visit = |([home, visited], first): ([&[Node]; 2], usize)| {
-            let user = |number| User::new(number, visited, options).logging_in_at(home);
-            Workload::run((first..first + USERS).map(user), workload::visit)
-        };
-        let visitors = routes.zip((0..).step_by(USERS)).map(visit).collect::<anyhow::Result<_>>()?;
-        let copies = Copies::watch(&(0..REGIONS).map(asked).collect::<Vec<_>>());
-        Ok(Self { visitors, copies, world, small_disk, report: Report::default(), delay, has_failed_back: false })
-    }
+struct Run<'a> {
+    args: &'a FaultsArgs,
+    abilities: Abilities,
+    report: Report,
+}
 
-    /// Restarts each node with this build.
-    fn restart_all(&mut self, is_upgrade: bool) -> anyhow::Result<()> {
-        let program = sojourn_binary()?;
-        self.serves()?;
-        self.noticed();
-        for (region, node) in (0..REGIONS).flat_map(|region| (0..NODES).map(move |node| (region, node))) {
-            self.step(if is_upgrade { "a node is upgraded" } else { "a node is restarted" }, |stage| {
-                let nodes = &mut stage.world.regions_mut()[region];
-                nodes.shut_down(node)?;
-                if let Some(disk) = stage.small_disk.as_ref().filter(|_| (region, node) == (REGIONS - 1, NODES - 1)) {
-                    disk.take(&nodes.nodes()[node].data_dir())?;
+impl Run<'_> {
+    /// The first binary runs rounds until the time is up. The others repeat its drills.
+    async fn play(&mut self, stages: impl Iterator<Item = Stage<'_>>, seed: u64) -> anyhow::Result<()> {
+        let (began, mut rounds) = (Instant::now(), usize::MAX);
+        for (binary, mut stage) in stages.enumerate() {
+            let (mut random, mut round, mut number) = (StdRng::seed_from_u64(seed), 0, 0);
+            while round < rounds {
+                let drills = self.args.round(round, self.abilities, &mut random)?;
+                for drill in &drills {
+                    number += 1;
+                    self.drill(&mut stage, binary, number, drill).await;
                 }
-                nodes.set_program(node, &program);
-                nodes.allow_wrong_clock(node);
-                nodes.start_node(node)
-            })?;
-        }
-        if !is_upgrade {
-            return Ok(());
-        }
-        self.step("the upgrade is finalized", |stage| {
-            let regions = stage.world.regions();
-            regions.iter().try_for_each(|region| finalize(regions[0].nodes(), region.nodes()))?;
-            // The defaults of a new cluster.
-            let policy = serde_json::json!({ "lease_ms": LEASE_MS_DEFAULT, "failback": "automatic" });
-            kinds::post(&regions[0], "/v1/regions/policy", &policy)
-        })
-    }
-
-    fn play(&mut self, args: &FaultsArgs) -> anyhow::Result<()> {
-        let (seed, began) = (args.seed.unwrap_or_else(|| rand::rng().random_range(0..1_000_000)), Instant::now());
-        tell(&format!("seed {seed}"));
-        let mut random = StdRng::seed_from_u64(seed);
-        let mut faults: Vec<_> =
-            kinds::ALL.iter().chain(region_faults::ALL).filter(|(name, _)| name.contains(&args.only)).collect();
-        loop {
-            for (name, happens) in &faults {
-                let place = kinds::Place::draw(&mut random);
-                tell(&format!("{name}: {place:?}"));
-                happens(self, name, place)?;
+                round += 1;
+                let ran_none = drills.iter().all(|drill| drill.lacks(self.abilities).is_some());
+                if binary == 0 && (ran_none || began.elapsed().as_secs() / 60 >= self.args.minutes) {
+                    rounds = round;
+                }
             }
-            if began.elapsed().as_secs() >= args.minutes * 60 {
-                return Ok(());
-            }
-            faults.shuffle(&mut random);
         }
-    }
-
-    /// Does something, waits until all is well again, and notes what users noticed meanwhile.
-    fn step(&mut self, name: &'static str, act: impl FnOnce(&mut Self) -> anyhow::Result<()>) -> anyhow::Result<()> {
-        act(self).context(name)?;
-        self.world.regions_mut().iter_mut().try_for_each(Region::wait_ready).context(name)?;
-        self.lasts(1).context(name)?;
-        let (counts, seen_ms) = self.noticed();
-        tell(&format!(
-            "  {name}: {} failed, longest visit {} ms, seen after {seen_ms} ms",
-            counts.failures, counts.longest_ms
-        ));
-        let failures: BTreeSet<String> = self.visitors.iter().flat_map(Workload::take_failures).collect();
-        failures.iter().for_each(|failure| tell(&format!("    {failure}")));
-        self.report.add(name, counts, seen_ms);
         Ok(())
     }
 
-    /// Leaves things as they are for so many seconds, and until every user was served after that.
-    fn lasts(&self, seconds: u64) -> anyhow::Result<()> {
-        sleep(Duration::from_secs(seconds));
-        self.serves()
+    async fn drill(&mut self, stage: &mut Stage<'_>, binary: usize, number: usize, drill: &Drill) {
+        let (began, binary) = (Instant::now(), self.report.binaries[binary].clone());
+        let logs = self.args.logs.as_ref().map(|logs| logs.join(&binary).join(format!("{number}-{}", drill.name)));
+        let (verdict, judgement, machine) = match drill.lacks(self.abilities) {
+            Some(need) => (Verdict::Skipped(need), None, None),
+            None => match stage.run(drill, logs.as_deref()).await {
+                Ok((history, machine)) => {
+                    let judgement = judge::judge(&history, &drill.contract);
+                    (Verdict::of(&drill.name, &judgement, &self.args.check), Some(judgement), Some(machine))
+                }
+                Err(error) => (Verdict::Error(format!("{error:#}")), None, None),
+            },
+        };
+        let entry =
+            Entry { number, row: drill.name.clone(), text: drill.text.clone(), binary, verdict, judgement, machine };
+        tell(&format!("{:3} s {entry}", began.elapsed().as_secs()));
+        self.report.entries.push(entry);
     }
+}
 
-    fn serves(&self) -> anyhow::Result<()> {
-        Workload::all_visit(&self.visitors, 2)?;
-        self.copies.wait_seen()
+async fn connect(
+    args: &FaultsArgs,
+    namespaces: Option<Namespaces>,
+    mounts: Option<mounts::Private>,
+) -> anyhow::Result<Network> {
+    let nodes = args.nodes.into();
+    let dns = match mounts.filter(|_| namespaces.is_some()) {
+        Some(mounts) => Dns::start(nodes, mounts).await.inspect_err(|error| tell(&format!("No DNS: {error:#}"))).ok(),
+        None => None,
+    };
+    let transport = match namespaces {
+        Some(namespaces) => Transport::Real(namespaces),
+        None => Transport::Emulated(Proxies::start().await?),
+    };
+    Ok(Network::new(transport, dns, nodes, Duration::from_millis(args.delay_ms)))
+}
+
+/// A signal drops the work, which kills its nodes and removes their files.
+async fn until_interrupted(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
+    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    tokio::select! {
+        result = work => result,
+        _ = interrupt.recv() => Err(anyhow!("interrupted")),
+        _ = terminate.recv() => Err(anyhow!("terminated")),
     }
+}
 
-    /// What users saw since the last call, and how many ms it took at most until a write was seen in another region.
-    fn noticed(&self) -> (Counts, u64) {
-        (Workload::take_all_counts(&self.visitors), self.copies.take_longest_ms())
-    }
+fn describe_setup(args: &FaultsArgs, seed: u64, no_namespaces: Option<&anyhow::Error>, has_mounts: bool) -> String {
+    let network = no_namespaces.map_or("Real TCP (CUBIC) between network namespaces.".to_owned(), |why| {
+        format!(
+            "EMULATED links, without packet loss or TCP backoff ({why:#}). Real TCP needs root, `ip` and /dev/net/tun."
+        )
+    });
+    let FaultsArgs { nodes, delay_ms, rate, .. } = args;
+    let data = if has_mounts { "in memory" } else { "on disk" };
+    format!("{network}\n3 x {nodes} nodes, {delay_ms} ms one way, data {data}, {rate} pages/s per region, seed {seed}.")
+}
 
-    /// Ends all visits, and looks for every session that was used. For one that has ended, all regions are asked, so that takes long.
-    fn look_at_all(&mut self) -> anyhow::Result<()> {
-        tell("looking for every session that was used");
-        let (all, regions) = (std::mem::take(&mut self.visitors), self.world.regions());
-        let looked = std::thread::scope(|scope| {
-            let looking = all.into_iter().enumerate().map(|(number, visitors)| {
-                // Where they have visited: another region may show what was a second ago.
-                let node = regions[number.div_ceil(2) % REGIONS].first();
-                scope.spawn(move || visitors.stop_at(node))
-            });
-            looking.collect::<Vec<_>>().into_iter().map(|looking| looking.join()).collect::<Vec<_>>()
-        });
-        for counts in looked {
-            self.report.add_broken(counts.ok().context("a look panicked")??);
+fn resolve(program: &Path) -> anyhow::Result<PathBuf> {
+    program.canonicalize().with_context(|| format!("cannot find the binary {}", program.display()))
+}
+
+/// File names, numbered where they are not unique.
+fn labels(programs: &[PathBuf]) -> Vec<String> {
+    let label = |(position, program): (usize, &PathBuf)| {
+        let name = program.file_name().unwrap_or_default().to_string_lossy();
+        let is_unique = programs.iter().filter(|other| other.file_name() == program.file_name()).count() == 1;
+        if is_unique { name.into_owned() } else { format!("{name}-{}", position + 1) }
+    };
+    programs.iter().enumerate().map(label).collect()
+}
+
+fn list() -> anyhow::Result<()> {
+    let mut table = table(&["row", "runs", "what happens", "expected to violate"], 4);
+    for (rows, runs) in [(rows::CONTRACT, "by default"), (rows::FURTHER, "with --all")] {
+        for row in rows {
+            let (checks, _) = expected_failures::of(row.name).unwrap_or_default();
+            table.add_row([row.name, runs, row.text, &Vec::from_iter(checks.iter().map(Check::to_string)).join(", ")]);
         }
-        Ok(())
     }
+    Ok(writeln!(stdout(), "{table}")?)
 }

@@ -1,84 +1,195 @@
-//! What users noticed of each kind of fault.
+//! The results of all drills, with the binaries side by side.
 
+use super::{
+    contract::Check,
+    expected_failures,
+    judge::{Judgement, Side, Tally},
+    machine::Machine,
+};
+use crate::figures::{at, table};
 use anyhow::ensure;
-use sojourn_test_kit::workload::Counts;
+use serde::Serialize;
 use std::fmt;
 
-/// A row for each kind, in the order in which they first happened.
-#[derive(Default)]
-pub(super) struct Report {
-    rows: Vec<Row>,
-    all: Counts,
+#[derive(Serialize)]
+pub struct Report {
+    /// The network, the cluster and the seed.
+    pub setup: String,
+    /// The first one decides whether the run fails.
+    pub binaries: Vec<String>,
+    pub entries: Vec<Entry>,
 }
 
-#[derive(Default)]
-struct Row {
-    name: &'static str,
-    counts: Counts,
-    /// For each time: the longest visit, and the longest time until a write was seen in another region.
-    times_ms: Vec<[u64; 2]>,
+/// One drill on one binary.
+#[derive(Serialize)]
+pub struct Entry {
+    /// The drill's position in the run.
+    pub number: usize,
+    pub row: String,
+    pub text: String,
+    pub binary: String,
+    pub verdict: Verdict,
+    pub judgement: Option<Judgement>,
+    pub machine: Option<Machine>,
+}
+
+#[derive(Debug, PartialEq, Eq, Serialize)]
+#[serde(tag = "result", content = "why", rename_all = "kebab-case")]
+pub enum Verdict {
+    Passed,
+    ExpectedFailure(&'static str),
+    /// It violates only checks that `--check` leaves out.
+    Tolerated,
+    Failed(Vec<Check>),
+    /// With what it needs.
+    Skipped(&'static str),
+    /// The drill could not be completed.
+    Error(String),
+}
+
+impl Verdict {
+    /// No `enforced` checks means all.
+    pub fn of(row: &str, judgement: &Judgement, enforced: &[Check]) -> Self {
+        Self::weigh(judgement.violations.keys().copied().collect(), expected_failures::of(row), enforced)
+    }
+
+    fn weigh(mut violated: Vec<Check>, expected: Option<(&[Check], &'static str)>, enforced: &[Check]) -> Self {
+        if violated.is_empty() {
+            return Self::Passed;
+        }
+        let (excused, reason) = expected.unwrap_or_default();
+        violated.retain(|check| !excused.contains(check));
+        if violated.is_empty() {
+            return Self::ExpectedFailure(reason);
+        }
+        violated.retain(|check| enforced.is_empty() || enforced.contains(check));
+        if violated.is_empty() { Self::Tolerated } else { Self::Failed(violated) }
+    }
+
+    fn label(&self) -> &'static str {
+        match self {
+            Self::Passed => "passed",
+            Self::ExpectedFailure(_) => "expected failure",
+            Self::Tolerated => "tolerated",
+            Self::Failed(_) => "FAILED",
+            Self::Skipped(_) => "skipped",
+            Self::Error(_) => "ERROR",
+        }
+    }
 }
 
 impl Report {
-    pub fn add(&mut self, name: &'static str, counts: Counts, seen_ms: u64) {
-        let position = self.rows.iter().position(|row| row.name == name).unwrap_or_else(|| {
-            self.rows.push(Row { name, ..Row::default() });
-            self.rows.len() - 1
-        });
-        let row = &mut self.rows[position];
-        row.counts = row.counts.plus(counts);
-        row.times_ms.push([counts.longest_ms, seen_ms]);
-        self.add_broken(counts);
-    }
-
-    /// Counts what belongs to no row.
-    pub fn add_broken(&mut self, counts: Counts) {
-        self.all = self.all.plus(counts);
-    }
-
-    /// How many steps were noted.
-    pub fn steps(&self) -> usize {
-        self.rows.iter().map(|row| row.times_ms.len()).sum()
-    }
-
-    /// Fails if a promise was broken.
     pub fn check(&self) -> anyhow::Result<()> {
-        let is_broken = |counts: &Counts| counts.broken() > 0;
-        let rows: Vec<_> =
-            self.rows.iter().filter(|row| is_broken(&row.counts)).map(|row| (row.name, row.counts)).collect();
-        ensure!(!is_broken(&self.all), "promises were broken: {rows:?}");
+        let judged = || self.entries.iter().filter(|entry| entry.binary == self.binaries[0]);
+        let failed = judged().filter(|entry| matches!(entry.verdict, Verdict::Failed(_) | Verdict::Error(_)));
+        let rows = Vec::from_iter(failed.map(|entry| entry.row.as_str()));
+        ensure!(
+            rows.is_empty(),
+            "{} failed. To investigate: --row {} --logs DIRECTORY",
+            self.binaries[0],
+            rows.join(",")
+        );
+        ensure!(
+            judged().any(|entry| entry.judgement.is_some()),
+            "every row was skipped: the report says what each needs"
+        );
         Ok(())
     }
-}
 
-impl Row {
-    /// The median and the largest of one of the times.
-    fn spread(&self, which: usize) -> String {
-        let mut times: Vec<u64> = self.times_ms.iter().map(|times| times[which]).collect();
-        times.sort_unstable();
-        format!("{} / {}", times[times.len() / 2], times[times.len() - 1])
+    /// Over the rows in which a region is lost entirely.
+    fn failover_time(&self, binary: &str) -> Option<String> {
+        let is_total = |entry: &Entry| {
+            super::rows::all()
+                .any(|row| row.name == entry.row && row.contract == super::contract::Contract::REGION_LOSS)
+        };
+        let losses = self.entries.iter().filter(|entry| entry.binary == binary && is_total(entry));
+        let judgements = losses.filter_map(|entry| entry.judgement.as_ref());
+        let mut times = Vec::from_iter(judgements.map(|judgement| judgement.served_after_s.unwrap_or(f64::INFINITY)));
+        let (least, median, most) = (at(&mut times, 0.0)?, at(&mut times, 0.5)?, at(&mut times, 1.0)?);
+        Some(format!("{least:.1} to {most:.1} s (median {median:.1} s, n = {})", times.len()))
     }
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(
-            f,
-            "| what happens | times | failed once | failed again | longest visit, ms | seen elsewhere after, ms |"
-        )?;
-        writeln!(f, "| --- | --- | --- | --- | --- | --- |")?;
-        for row in &self.rows {
-            let (name, times, again) = (row.name, row.times_ms.len(), row.counts.failures_in_a_row);
+        let head = "row,binary,result,pages,undone logouts,lost saves,forced logouts,failed pages,slow pages,\
+                    slowest (s),failovers,served after (s),unready after (s),CPU";
+        let mut table = table(&Vec::from_iter(head.split(',')), 3);
+        let mut entries = Vec::from_iter(&self.entries);
+        entries.sort_by_key(|entry| entry.number);
+        table.add_rows(entries.iter().map(|entry| entry.cells()));
+        writeln!(f, "{}\n\n{table}\n", self.setup)?;
+        writeln!(f, "Pairs are: where the trouble is / elsewhere. They include harm that the contract allows.")?;
+        if entries.iter().any(|entry| entry.machine.is_some_and(Machine::is_starved)) {
             writeln!(
                 f,
-                "| {name} | {times} | {} | {again} | {} | {} |",
-                row.counts.failures - again,
-                row.spread(0),
-                row.spread(1)
+                "The machine was STARVED in the marked rows: their waits, errors and failovers may be its fault."
             )?;
         }
-        let Counts { visits, lost, revived, logged_out, .. } = self.all;
-        writeln!(f, "\nTimes are the median and the worst. Of {visits} visits, {lost} were lost.")?;
-        write!(f, "{revived} ended sessions came back, and {logged_out} users were logged out.")
+        for binary in &self.binaries {
+            if let Some(time) = self.failover_time(binary) {
+                writeln!(f, "{binary}: a lost region's users were served elsewhere after {time}.")?;
+            }
+        }
+        entries.retain(|entry| entry.verdict != Verdict::Passed || expected_failures::of(&entry.row).is_some());
+        entries.iter().try_for_each(|entry| write!(f, "\n{entry}"))
+    }
+}
+
+impl Entry {
+    fn cells(&self) -> Vec<String> {
+        let mut cells = vec![self.row.clone(), self.binary.clone(), self.verdict.label().to_owned()];
+        let (Some(judgement), Some(machine)) = (&self.judgement, self.machine) else { return cells };
+        let pair =
+            |show: &dyn Fn(&Tally) -> String| format!("{} / {}", show(&judgement.trouble), show(&judgement.elsewhere));
+        cells.push(pair(&|tally| tally.pages.to_string()));
+        cells.extend(Check::HARMS.map(|harm| pair(&|tally| tally.harms.get(&harm).unwrap_or(&0).to_string())));
+        cells.extend([pair(&|tally| format!("{:.1}", tally.slowest_s)), judgement.failovers.to_string()]);
+        let times = [judgement.served_after_s, judgement.unready_after_s];
+        cells.extend(times.map(|time| time.map(|s| format!("{s:.1}")).unwrap_or_default()));
+        cells.push(format!("{}{} %", if machine.is_starved() { "STARVED " } else { "" }, machine.busy_percent));
+        cells
+    }
+}
+
+impl fmt::Display for Entry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "- {} ({}) on {}: {}", self.row, self.text, self.binary, self.verdict.label())?;
+        match &self.verdict {
+            Verdict::Passed if expected_failures::of(&self.row).is_some() => write!(f, ", although listed as failing")?,
+            Verdict::Passed | Verdict::Tolerated => {}
+            Verdict::ExpectedFailure(reason) => write!(f, ": {reason}")?,
+            Verdict::Failed(checks) => {
+                write!(f, ": {}", Vec::from_iter(checks.iter().map(Check::to_string)).join(", "))?
+            }
+            Verdict::Skipped(need) => write!(f, ": needs {need}")?,
+            Verdict::Error(error) => write!(f, ": {error}")?,
+        }
+        if let Some(Machine { busy_percent, stall_ms }) = self.machine.filter(|machine| machine.is_starved()) {
+            write!(f, " (starved: CPU {busy_percent} %, timers up to {stall_ms} ms late)")?;
+        }
+        for (check, sides) in self.judgement.iter().flat_map(|judgement| &judgement.violations) {
+            for (side, violation) in sides {
+                let place = if *side == Side::Elsewhere { " elsewhere" } else { "" };
+                write!(f, "\n  - {} x {check}{place}: {}", violation.count, violation.example)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use Check::{FailedPage, LostSave, SlowPage};
+
+    #[test]
+    fn an_expected_failure_excuses_only_the_checks_that_it_names() {
+        let weigh = |violated, enforced: &[Check]| Verdict::weigh(violated, Some((&[FailedPage], "known")), enforced);
+        assert_eq!(weigh(vec![], &[]), Verdict::Passed);
+        assert_eq!(weigh(vec![FailedPage], &[]), Verdict::ExpectedFailure("known"));
+        assert_eq!(weigh(vec![LostSave, FailedPage], &[]), Verdict::Failed(vec![LostSave]));
+        assert_eq!(weigh(vec![SlowPage], &[LostSave]), Verdict::Tolerated);
+        assert_eq!(weigh(vec![LostSave, SlowPage], &[LostSave]), Verdict::Failed(vec![LostSave]));
     }
 }

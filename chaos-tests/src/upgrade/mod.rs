@@ -185,7 +185,7 @@ fn revokes(nodes: &[Node]) -> anyhow::Result<()> {
 }
 
 /// Finalizes the upgrade through the first of `asked`, and waits until all of `nodes` say so.
-pub(crate) fn finalize(asked: &[Node], nodes: &[Node]) -> anyhow::Result<()> {
+fn finalize(asked: &[Node], nodes: &[Node]) -> anyhow::Result<()> {
     // It is refused while a node does not say which format it knows.
     admin::insist(asked[0].http, "/v1/upgrade/finalize", &serde_json::json!({}))?;
     let is_done = |node: &Node| admin::get(node.http, "/v1/upgrade").is_ok_and(|upgrade: Upgrade| upgrade.finalized);

@@ -1,0 +1,133 @@
+//! How an application reaches the nodes: a connection pool behind a load balancer that checks `/readyz`.
+
+use super::{
+    history::{Probe, Recorder},
+    network::Port,
+    operator::Operator,
+    topology::{Host, REGIONS, next_region},
+};
+use anyhow::{Context, bail};
+use parking_lot::Mutex;
+use rand::seq::SliceRandom;
+use sojourn_test_kit::client::resp::{Reply, exchange, said};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::ErrorKind,
+    sync::Arc,
+    time::Duration,
+};
+use tokio::{
+    net::TcpStream,
+    time::{sleep, timeout},
+};
+
+/// The manual's advice.
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// HAProxy's `inter 2s fall 2 rise 2`.
+const CHECK_INTERVAL_S: f64 = 2.0;
+const CHECKS_TO_CHANGE: u32 = 2;
+
+/// The probes between two checks only go into the history.
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+
+pub struct Balancer {
+    operator: Operator,
+    down: Mutex<BTreeSet<Host>>,
+    idle: Mutex<BTreeMap<Host, Vec<TcpStream>>>,
+}
+
+impl Balancer {
+    pub fn new(operator: Operator) -> Self {
+        Self { operator, down: Mutex::default(), idle: Mutex::default() }
+    }
+
+    /// Checks a node's health until it is cancelled.
+    pub async fn watch(self: Arc<Self>, host: Host, recorder: Recorder) {
+        let (mut check_at, mut contrary) = (rand::random_range(0.0..CHECK_INTERVAL_S), 0);
+        loop {
+            let is_ready = self.operator.check_ready(host).await.is_ok();
+            let at = recorder.now();
+            if at >= check_at {
+                check_at = at + CHECK_INTERVAL_S;
+                let mut down = self.down.lock();
+                contrary = if is_ready == down.contains(&host) { contrary + 1 } else { 0 };
+                if contrary == CHECKS_TO_CHANGE {
+                    contrary = 0;
+                    if !down.remove(&host) {
+                        down.insert(host);
+                    }
+                }
+            }
+            let region_is_up = !self.in_rotation(host.region).is_empty();
+            recorder.lock().probes.push(Probe { at, host, is_ready, region_is_up });
+            sleep(PROBE_INTERVAL).await;
+        }
+    }
+
+    pub fn has_all_nodes(&self) -> bool {
+        self.down.lock().is_empty()
+    }
+
+    /// The home region, or the next one that has a ready node.
+    pub fn nearest_ready(&self, home: usize) -> usize {
+        let mut regions = (0..REGIONS.len()).map(|steps| next_region(home, steps));
+        regions.find(|region| !self.in_rotation(*region).is_empty()).unwrap_or(home)
+    }
+
+    /// A connection to a ready node, or to any if none is ready. A refused connection goes to the next node, as with `redispatch`.
+    pub async fn connect(&self, region: usize) -> anyhow::Result<Connection> {
+        let mut hosts = self.in_rotation(region);
+        if hosts.is_empty() {
+            hosts.extend(Host::of(region, self.operator.0.nodes));
+        }
+        hosts.shuffle(&mut rand::rng());
+        for host in hosts {
+            if let Some(stream) = self.pooled(host) {
+                return Ok(Connection { host, stream });
+            }
+            let address = self.operator.0.address(host, Port::Resp);
+            if let Ok(Ok(stream)) = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
+                stream.set_nodelay(true)?;
+                return Ok(Connection { host, stream });
+            }
+        }
+        bail!("no node accepts connections")
+    }
+
+    pub fn release(&self, Connection { host, stream }: Connection) {
+        self.idle.lock().entry(host).or_default().push(stream);
+    }
+
+    /// Like the pools of client libraries, this one discards connections that the server has closed.
+    fn pooled(&self, host: Host) -> Option<TcpStream> {
+        let is_open =
+            |stream: &TcpStream| stream.try_read(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
+        std::iter::from_fn(|| self.idle.lock().get_mut(&host)?.pop()).find(is_open)
+    }
+
+    fn in_rotation(&self, region: usize) -> Vec<Host> {
+        Host::of(region, self.operator.0.nodes).filter(|host| !self.down.lock().contains(host)).collect()
+    }
+}
+
+pub struct Connection {
+    pub host: Host,
+    stream: TcpStream,
+}
+
+impl Connection {
+    /// One attempt. After an error, the connection must be dropped.
+    pub async fn call(&mut self, command: &[&[u8]]) -> anyhow::Result<Reply> {
+        let mut input = Vec::with_capacity(2048);
+        match timeout(CLIENT_TIMEOUT, exchange(&mut self.stream, &mut input, command))
+            .await
+            .ok()
+            .context("timeout")??
+        {
+            Reply::ServerError(error) => bail!(said(&error)),
+            reply => Ok(reply),
+        }
+    }
+}

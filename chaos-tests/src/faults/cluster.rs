@@ -1,0 +1,187 @@
+//! The node processes of a drill: any `sojourn` binary, with a new cluster's defaults and mutual TLS between nodes.
+
+use super::{
+    mounts::{self, Disk},
+    network::{Network, Port, Transport},
+    operator::poll,
+    topology::{Host, REGIONS},
+};
+use anyhow::{Context, ensure};
+use parking_lot::Mutex;
+use rustix::process::Signal;
+use sojourn_node::config::environment_name;
+use sojourn_test_kit::{Child, Launch, run};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+    sync::Arc,
+    time::Duration,
+};
+use tempfile::TempDir;
+
+const STOP_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub struct Cluster {
+    pub network: Arc<Network>,
+    /// What nodes run from their next start on.
+    pub program: PathBuf,
+    id: u128,
+    // In the order in which they end.
+    processes: Mutex<BTreeMap<Host, Child>>,
+    pub disks: BTreeMap<Host, Disk>,
+    directory: TempDir,
+}
+
+impl Cluster {
+    /// Starts all nodes, without waiting for them.
+    pub fn launch(network: Arc<Network>, program: &Path, mounts: Option<mounts::Private>) -> anyhow::Result<Self> {
+        network.reset()?;
+        let mut cluster = Self {
+            network,
+            program: program.to_owned(),
+            id: rand::random_range(1..=u128::MAX),
+            processes: Mutex::default(),
+            disks: BTreeMap::new(),
+            directory: tempfile::Builder::new().prefix("sojourn-drill-").tempdir()?,
+        };
+        let certificates = cluster.file("tls");
+        let certs =
+            |words: &[&str]| run(Command::new(program).arg("certs").args(words).arg("--dir").arg(&certificates));
+        certs(&["init"])?;
+        for host in cluster.hosts() {
+            certs(&["node", &host.to_string()])?;
+            if let Some(mounts) = mounts {
+                cluster.disks.insert(host, mounts.disk(cluster.file(&host.to_string()))?);
+            }
+        }
+        cluster.start(&cluster.hosts())?;
+        Ok(cluster)
+    }
+
+    pub fn hosts(&self) -> Vec<Host> {
+        Host::all(self.network.nodes).collect()
+    }
+
+    pub fn is_running(&self, host: Host) -> bool {
+        self.processes.lock().get_mut(&host).is_some_and(Child::is_running)
+    }
+
+    /// Starts those that are down.
+    pub fn start(&self, hosts: &[Host]) -> anyhow::Result<()> {
+        for &host in hosts.iter().filter(|host| !self.is_running(**host)) {
+            // With a session of its own, a node gets its own share of the CPU where the kernel groups processes by session.
+            let mut launch = Launch::new(host.to_string(), "setsid", self.directory.path())
+                .arguments([&self.program])
+                .arguments(["serve", "--clock", &format!("{host}.clock")]);
+            launch
+                .environment
+                .extend(self.settings(host).into_iter().map(|(key, value)| (environment_name(key), value)));
+            let child = self.network.start_on(host, launch)?;
+            self.processes.lock().insert(host, child);
+        }
+        Ok(())
+    }
+
+    pub fn kill(&self, hosts: &[Host]) -> anyhow::Result<()> {
+        // All at once, before any is waited for.
+        self.signal(hosts, Signal::KILL)?;
+        self.processes.lock().retain(|host, _| !hosts.contains(host));
+        Ok(())
+    }
+
+    /// Signals those that run.
+    pub fn signal(&self, hosts: &[Host], signal: Signal) -> anyhow::Result<()> {
+        hosts
+            .iter()
+            .filter(|host| self.is_running(**host))
+            .try_for_each(|host| self.processes.lock()[host].signal(signal))
+    }
+
+    /// Sends SIGTERM, and waits for a clean exit.
+    pub async fn stop(&self, host: Host) -> anyhow::Result<()> {
+        let mut child = self.processes.lock().remove(&host).with_context(|| format!("node {host} is down"))?;
+        tokio::task::spawn_blocking(move || child.terminate(STOP_TIMEOUT)).await?
+    }
+
+    pub fn set_clock(&self, host: Host, ahead_ms: i64) -> anyhow::Result<()> {
+        Ok(fs::write(self.file(&format!("{host}.clock")), ahead_ms.to_string())?)
+    }
+
+    /// Delays each sync of a node by 5 s, until the result is dropped.
+    pub async fn stall_syncs(&self, host: Host) -> anyhow::Result<Child> {
+        let id = self.processes.lock().get(&host).with_context(|| format!("node {host} is down"))?.id();
+        let words = format!("-f -o /dev/null -e trace=fsync,fdatasync -e inject=fsync,fdatasync:delay_exit=5s -p {id}");
+        let launch = Launch::new(format!("strace-{host}"), "strace", self.directory.path());
+        let tracer = Child::start(launch.arguments(words.split(' ')))?;
+        poll(Duration::from_secs(10), async || {
+            let status = fs::read_to_string(format!("/proc/{id}/status"))?;
+            ensure!(!status.contains("TracerPid:\t0"), "strace did not attach to {host}: {}", tracer.tail());
+            Ok(())
+        })
+        .await?;
+        Ok(tracer)
+    }
+
+    /// Fails with the end of its log if a node has exited by itself.
+    pub fn check_running(&self) -> anyhow::Result<()> {
+        for (host, child) in self.processes.lock().iter_mut() {
+            ensure!(child.is_running(), "node {host} exited:\n{}", child.tail());
+        }
+        Ok(())
+    }
+
+    pub fn copy_logs(&self, directory: &Path) -> anyhow::Result<()> {
+        fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))?;
+        for name in self.hosts().iter().map(|host| format!("{host}.log")) {
+            fs::copy(self.file(&name), directory.join(&name))?;
+        }
+        Ok(())
+    }
+
+    fn file(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    /// In the spelling that earlier releases know too.
+    fn settings(&self, host: Host) -> Vec<(&'static str, String)> {
+        let network = &self.network;
+        let members = Host::of(host.region, network.nodes).map(|member| {
+            let [resp, grpc, http] = [Port::Resp, Port::Grpc, Port::Http].map(|port| network.address(member, port));
+            format!("{}:{member}={}/{resp}/{grpc}/{http}", member.node + 1, network.peer_address(member))
+        });
+        let regions = REGIONS.iter().enumerate().map(|(region, name)| {
+            let peers = Vec::from_iter(Host::of(region, network.nodes).map(|peer| network.peer_address(peer)));
+            format!("{region}:{name}={}", peers.join("/"))
+        });
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let path = |name: &str| self.file(name).display().to_string();
+        let listen = |port| network.address(host, port).to_string();
+        vec![
+            ("node.name", host.to_string()),
+            ("node.id", (host.node + 1).to_string()),
+            ("node.data_dir", path(&format!("{host}/data"))),
+            ("node.threads", (cores / self.hosts().len()).max(1).to_string()),
+            ("listen.grpc", listen(Port::Grpc)),
+            ("listen.resp", listen(Port::Resp)),
+            ("listen.http", listen(Port::Http)),
+            ("listen.peers", listen(Port::Peers)),
+            ("region.id", host.region.to_string()),
+            ("region.name", REGIONS[host.region].to_owned()),
+            ("region.founders", Vec::from_iter(members).join(",")),
+            ("region.world", format!("{:x}", self.id)),
+            ("world.secret", format!("{:032x}", self.id)),
+            ("world.regions", Vec::from_iter(regions).join(",")),
+            ("geo.default", "asked".to_owned()),
+            ("tls.authority", path("tls/authority.pem")),
+            ("tls.certificate", path(&format!("tls/{host}.pem"))),
+            ("tls.key", path(&format!("tls/{host}.key"))),
+            match &network.transport {
+                // Only the run can reach these addresses.
+                Transport::Real(_) => ("insecure", "true".to_owned()),
+                Transport::Emulated(proxies) => ("world.proxy", proxies.proxy(host.region).to_string()),
+            },
+        ]
+    }
+}

@@ -1,0 +1,142 @@
+//! What happened during one drill: all that the judge sees. Times are seconds since its start.
+
+use super::topology::Host;
+use parking_lot::{Mutex, MutexGuard};
+use serde::Serialize;
+use std::{
+    sync::Arc,
+    time::{Instant, SystemTime, UNIX_EPOCH},
+};
+
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct History {
+    /// The start, to find a page in the nodes' logs.
+    pub unix_ms: u64,
+    /// The regions where the trouble is.
+    pub troubled: Vec<usize>,
+    /// Single nodes that the fault takes out.
+    pub victims: Vec<Host>,
+    pub fault_began: f64,
+    pub fault_ended: f64,
+    /// When all regions were ready and had caught up again, before any failback.
+    pub returned: Option<f64>,
+    /// Why the cluster did not get back to normal.
+    pub unrecovered: Option<String>,
+    pub sessions: Vec<Session>,
+    pub probes: Vec<Probe>,
+    pub epochs: Vec<Epoch>,
+    /// Measured only where the contract forbids them.
+    pub elections: u64,
+    pub load: Load,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub enum Habit {
+    /// Uses the home region, whatever happens.
+    Stays,
+    /// Uses the next region while the load balancer has no ready node at home.
+    Follows,
+    /// Logs in at home, and then uses the next region.
+    Travels,
+    /// Is idle until the home region is lost, and then loads one page elsewhere. These users time the failover.
+    Leaves,
+}
+
+/// A session's pages never overlap.
+#[derive(Clone, Debug, Serialize)]
+pub struct Session {
+    pub key: String,
+    pub home: usize,
+    pub habit: Habit,
+    /// Whether the user's framework drops the cookie when it cannot read the session, as Django does.
+    pub drops_cookie: bool,
+    pub pages: Vec<Page>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub enum Action {
+    /// Checks that the id is unused, and saves a cart with item 0.
+    Login,
+    /// Reads the cart, and saves it with this item added.
+    Save(usize),
+    /// Reads the session and deletes it.
+    Logout,
+    /// Presents the cookie again after a logout. Not a user's page.
+    Replay,
+    /// Reads the session after the drill. Not a user's page.
+    Audit,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub enum Read {
+    Cart(Vec<usize>),
+    Missing,
+    Failed,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct Page {
+    pub action: Action,
+    pub via: Host,
+    pub began: f64,
+    pub ended: f64,
+    pub read: Read,
+    /// Whether its write was acknowledged.
+    pub wrote: bool,
+    pub error: Option<String>,
+}
+
+impl Page {
+    pub fn seconds(&self) -> f64 {
+        self.ended - self.began
+    }
+}
+
+/// One request for `/readyz`.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct Probe {
+    pub at: f64,
+    pub host: Host,
+    pub is_ready: bool,
+    /// Whether the load balancer has any node of that region in rotation.
+    pub region_is_up: bool,
+}
+
+/// A region's state as some node reported it. It may be stale.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct Epoch {
+    pub at: f64,
+    pub region: usize,
+    pub epoch: u64,
+    pub is_serving: bool,
+}
+
+/// Requests of a load generator.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub struct Load {
+    pub offered: u64,
+    pub served: u64,
+    pub refused: u64,
+}
+
+/// The history while it is written.
+#[derive(Clone)]
+pub struct Recorder {
+    origin: Instant,
+    history: Arc<Mutex<History>>,
+}
+
+impl Recorder {
+    pub fn start() -> Self {
+        let unix_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
+        Self { origin: Instant::now(), history: Arc::new(Mutex::new(History { unix_ms, ..History::default() })) }
+    }
+
+    pub fn now(&self) -> f64 {
+        self.origin.elapsed().as_secs_f64()
+    }
+
+    pub fn lock(&self) -> MutexGuard<'_, History> {
+        self.history.lock()
+    }
+}

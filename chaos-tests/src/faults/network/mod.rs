@@ -1,0 +1,132 @@
+//! The network between the nodes: real TCP between namespaces, or proxies on the loopback. Users always reach every node directly.
+
+mod dns;
+mod firewall;
+mod link;
+mod namespaces;
+mod proxies;
+mod router;
+
+pub use dns::Dns;
+pub use firewall::Disconnect;
+pub use link::{Impairment, Path};
+pub use namespaces::Namespaces;
+pub use proxies::Proxies;
+
+use super::topology::{Host, REGIONS, next_region};
+use link::Link;
+use parking_lot::Mutex;
+use sojourn_test_kit::{Child, Launch};
+use std::{
+    collections::BTreeMap,
+    net::{Ipv4Addr, SocketAddr},
+    time::Duration,
+};
+
+#[derive(Clone, Copy)]
+pub enum Port {
+    Grpc,
+    Resp,
+    Http,
+    Peers,
+}
+
+pub enum Transport {
+    Real(Namespaces),
+    Emulated(Proxies),
+}
+
+pub struct Network {
+    pub transport: Transport,
+    pub dns: Option<Dns>,
+    /// Per region.
+    pub nodes: usize,
+    /// Between regions, one way.
+    delay: Duration,
+    /// A list, so that a fault that ends does not heal another one on the same link.
+    impairments: Mutex<Vec<(Path, Impairment)>>,
+}
+
+/// Both directions between all regions.
+pub fn wan_paths() -> impl Iterator<Item = Path> {
+    (0..REGIONS.len())
+        .flat_map(|from| (1..REGIONS.len()).map(move |steps| Path::Regions(from, next_region(from, steps))))
+}
+
+impl Network {
+    pub fn new(transport: Transport, dns: Option<Dns>, nodes: usize, delay: Duration) -> Self {
+        Self { transport, dns, nodes, delay, impairments: Mutex::default() }
+    }
+
+    pub fn is_real(&self) -> bool {
+        matches!(self.transport, Transport::Real(_))
+    }
+
+    pub fn address(&self, host: Host, port: Port) -> SocketAddr {
+        match &self.transport {
+            Transport::Real(_) => (router::address(host), 7400 + port as u16).into(),
+            Transport::Emulated(proxies) => (Ipv4Addr::LOCALHOST, proxies.first_port(host) + port as u16).into(),
+        }
+    }
+
+    /// The address that other nodes dial.
+    pub fn peer_address(&self, host: Host) -> String {
+        let address = self.address(host, Port::Peers);
+        if self.dns.is_some() { format!("{host}.drill.test:{}", address.port()) } else { address.to_string() }
+    }
+
+    pub fn start_on(&self, host: Host, launch: Launch) -> anyhow::Result<Child> {
+        match &self.transport {
+            Transport::Real(namespaces) => namespaces.hosts[&host].run(|| Child::start(launch)),
+            Transport::Emulated(_) => Child::start(launch),
+        }
+    }
+
+    /// Impairs links for a time.
+    pub async fn impair(&self, paths: &[Path], impairment: Impairment, length: Duration) -> anyhow::Result<()> {
+        self.update(|all| all.extend(paths.iter().map(|path| (*path, impairment))))?;
+        tokio::time::sleep(length).await;
+        self.update(|all| {
+            for path in paths {
+                if let Some(position) = all.iter().position(|entry| *entry == (*path, impairment)) {
+                    all.remove(position);
+                }
+            }
+        })
+    }
+
+    /// Ends the connections that are open on these links.
+    pub fn disconnect(&self, paths: &[Path], policy: Disconnect) -> anyhow::Result<()> {
+        match &self.transport {
+            Transport::Real(namespaces) => {
+                namespaces.change(|router| paths.iter().for_each(|path| router.disconnect(*path, policy)))
+            }
+            Transport::Emulated(proxies) => paths.iter().try_for_each(|path| proxies.reset(*path)),
+        }
+    }
+
+    /// Removes every fault, for a new cluster.
+    pub fn reset(&self) -> anyhow::Result<()> {
+        if let Transport::Real(namespaces) = &self.transport {
+            namespaces.change(|router| router.firewalls.clear())?;
+        }
+        if let Some(dns) = &self.dns {
+            *dns.delay.lock() = Duration::ZERO;
+        }
+        self.update(Vec::clear)
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Vec<(Path, Impairment)>)) -> anyhow::Result<()> {
+        let mut impairments = self.impairments.lock();
+        change(&mut impairments);
+        let wan = Link { delay: self.delay, ..Link::default() };
+        let mut links: BTreeMap<Path, Link> = wan_paths().map(|path| (path, wan)).collect();
+        for &(path, impairment) in impairments.iter() {
+            links.entry(path).or_insert(if path.is_local() { Link::default() } else { wan }).impair(impairment);
+        }
+        match &self.transport {
+            Transport::Real(namespaces) => namespaces.change(|router| router.links = links),
+            Transport::Emulated(proxies) => links.into_iter().try_for_each(|(path, link)| proxies.set(path, link)),
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! Turns rows and a seed into drills. Pure, so every binary gets the same ones.
+
+use super::{
+    contract::Contract,
+    fault::{Abilities, Fault, Links, Nodes},
+    network::{Disconnect, Impairment},
+    rows::{Row, Target},
+    topology::{Place, REGIONS},
+};
+use rand::Rng;
+use std::time::Duration;
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Drill {
+    pub name: String,
+    pub text: String,
+    /// At least one. They run concurrently.
+    pub steps: Vec<Step>,
+    pub target: Target,
+    pub contract: Contract,
+    /// For the users' arrivals.
+    pub seed: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Step {
+    pub fault: Fault,
+    pub at: Place,
+    pub after: Duration,
+    pub length: Duration,
+}
+
+impl Drill {
+    pub fn of(row: &Row, nodes: usize, random: &mut impl Rng) -> Self {
+        let (at, length) = (Place::draw(random, nodes), Duration::from_secs(row.seconds));
+        Self {
+            name: row.name.to_owned(),
+            text: row.text.to_owned(),
+            steps: row.faults.iter().map(|&fault| Step { fault, at, after: Duration::ZERO, length }).collect(),
+            target: row.target,
+            contract: row.contract,
+            seed: random.random(),
+        }
+    }
+
+    /// One fault, or two. The second begins during the first or during the recovery from it.
+    pub fn draw(number: usize, abilities: Abilities, random: &mut impl Rng) -> Self {
+        let mut steps = vec![draw_step(abilities, random)];
+        if random.random() {
+            let after = random.random_range(Duration::ZERO..steps[0].length + Duration::from_secs(4));
+            steps.push(Step { after, ..draw_step(abilities, random) });
+        }
+        let texts = steps.iter().map(|Step { fault, at, after, length }| {
+            let (after, length) = (after.as_secs_f64(), length.as_secs_f64());
+            format!("{fault:?} at {} (towards {}) from {after:.1} s for {length:.1} s", at.host, REGIONS[at.other])
+        });
+        let (name, text) = (format!("random-{number}"), Vec::from_iter(texts).join(", and "));
+        Self { name, text, steps, target: Target::Drawn, contract: Contract::SAFETY, seed: random.random() }
+    }
+
+    pub fn has(&self, fault: Fault) -> bool {
+        self.steps.iter().any(|step| step.fault == fault)
+    }
+
+    pub fn lacks(&self, abilities: Abilities) -> Option<&'static str> {
+        self.steps.iter().find_map(|step| step.fault.lacks(abilities))
+    }
+}
+
+fn draw_step(abilities: Abilities, random: &mut impl Rng) -> Step {
+    use Links::{Inbound, LocalPair, LocalPeers, Node, OneWay, Pair, Region, Wan};
+    loop {
+        let links = pick(random, &[Wan, Region, Region, Inbound, Pair, OneWay, LocalPair, LocalPeers, Node]);
+        let nodes = pick(random, &[Nodes::One, Nodes::Majority, Nodes::Region]);
+        let fault = match random.random_range(0..14) {
+            0 => Fault::Impair(links, Impairment::Loss(pick(random, &[0.001, 0.01, 0.05, 0.2]))),
+            1 => Fault::Impair(links, Impairment::DelayMs(random.random_range(100..800))),
+            2 => Fault::Impair(links, Impairment::Mbit(random.random_range(1..10))),
+            3 => Fault::Impair(links, Impairment::Mtu(random.random_range(576..1400))),
+            4 => Fault::Drop(links, pick(random, &[Disconnect::Forget, Disconnect::Reset])),
+            5 => pick(random, &[Fault::SlowDns, Fault::WrongClock]),
+            6 | 7 => Fault::Kill(nodes),
+            8 => Fault::Freeze(nodes),
+            _ => Fault::Impair(links, Impairment::Cut),
+        };
+        if fault.lacks(abilities).is_none() {
+            let length = Duration::from_millis(100 * random.random_range(5..=140));
+            return Step { fault, at: Place::draw(random, abilities.nodes), after: Duration::ZERO, length };
+        }
+    }
+}
+
+fn pick<T: Copy>(random: &mut impl Rng, choices: &[T]) -> T {
+    choices[random.random_range(0..choices.len())]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rand::{SeedableRng, rngs::StdRng};
+
+    #[test]
+    fn a_seed_draws_the_same_single_and_paired_faults_that_can_all_run() {
+        let few = Abilities { nodes: 1, real_tcp: false, dns: false, mounts: false, strace: false, old_release: false };
+        let draw = || Vec::from_iter((0..50).map(|seed| Drill::draw(1, few, &mut StdRng::seed_from_u64(seed))));
+        let drills = draw();
+        assert_eq!(drills, draw());
+        assert!(drills.iter().all(|drill| drill.lacks(few).is_none()));
+        assert!([1, 2].iter().all(|count| drills.iter().any(|drill| drill.steps.len() == *count)));
+    }
+}
