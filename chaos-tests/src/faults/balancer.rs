@@ -2,7 +2,6 @@
 
 use super::{
     history::{Probe, Recorder},
-    network::Port,
     operator::Operator,
     topology::{Host, REGIONS, next_region},
 };
@@ -87,9 +86,7 @@ impl Balancer {
             if let Some(stream) = self.pooled(host) {
                 return Ok(Connection { host, stream });
             }
-            let address = self.operator.0.address(host, Port::Resp);
-            if let Ok(Ok(stream)) = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
-                stream.set_nodelay(true)?;
+            if let Ok(Ok(stream)) = timeout(CONNECT_TIMEOUT, self.operator.0.connect(host)).await {
                 return Ok(Connection { host, stream });
             }
         }

@@ -164,7 +164,7 @@ impl Cluster {
             ("node.data_dir", path(&format!("{host}/data"))),
             ("node.threads", (cores / self.hosts().len()).max(1).to_string()),
             ("listen.grpc", listen(Port::Grpc)),
-            ("listen.resp", listen(Port::Resp)),
+            ("listen.resp", network.local_resp_address(host).to_string()),
             ("listen.http", listen(Port::Http)),
             ("listen.peers", listen(Port::Peers)),
             ("region.id", host.region.to_string()),

@@ -6,7 +6,7 @@ use super::{
     fault::{Fault, Links, Nodes},
     history::Recorder,
     load::Generator,
-    network::{Impairment, Port},
+    network::Impairment,
     operator::{Operator, SETTLE_TIMEOUT, items, poll},
     plan::Step,
     topology::{Host, Place, REGIONS},
@@ -113,8 +113,7 @@ impl Injector<'_> {
     /// Load for a region, beginning with this node.
     pub fn generator(&self, first: Host) -> Generator<'_> {
         let network = &self.cluster.network;
-        let hosts = Nodes::Region.hosts(first, network.nodes).into_iter();
-        Generator { nodes: hosts.map(|host| network.address(host, Port::Resp)).collect(), recorder: self.recorder }
+        Generator { network, nodes: Nodes::Region.hosts(first, network.nodes), recorder: self.recorder }
     }
 
     async fn flap(&self, at: Place) -> anyhow::Result<()> {

@@ -1,10 +1,14 @@
 //! Load besides the users': bulk writes, a spike, and a noisy neighbour. Each is bounded in time and in size.
 
-use super::history::{Load, Recorder};
+use super::{
+    history::{Load, Recorder},
+    network::Network,
+    topology::Host,
+};
 use anyhow::{Context, ensure};
 use futures::future::{join_all, try_join_all};
 use sojourn_test_kit::client::resp::{Glance, Reply, encode, exchange, glance};
-use std::{io::Read, net::SocketAddr, time::Duration};
+use std::{io::Read, time::Duration};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -37,7 +41,8 @@ pub enum Noise {
 
 /// Sends to the nodes of one region, and counts in the history.
 pub struct Generator<'a> {
-    pub nodes: Vec<SocketAddr>,
+    pub network: &'a Network,
+    pub nodes: Vec<Host>,
     pub recorder: &'a Recorder,
 }
 
@@ -71,7 +76,7 @@ impl Generator<'_> {
         let batches = (offered as usize).div_ceil(SPIKE_CONNECTIONS * PIPELINE);
         let clients = (0..SPIKE_CONNECTIONS).map(|number| async move {
             sleep(period.mul_f64(number as f64 / SPIKE_CONNECTIONS as f64)).await;
-            let (mut replies, mut requests) = TcpStream::connect(self.node(number)).await?.into_split();
+            let (mut replies, mut requests) = self.network.connect(self.node(number)).await?.into_split();
             let send = async {
                 let mut ticks = interval(period);
                 for _ in 0..batches {
@@ -135,8 +140,7 @@ impl Generator<'_> {
     }
 
     async fn connect(&self, number: usize, database: &str) -> anyhow::Result<TcpStream> {
-        let mut stream = TcpStream::connect(self.node(number)).await?;
-        stream.set_nodelay(true)?;
+        let mut stream = self.network.connect(self.node(number)).await?;
         let reply = exchange(&mut stream, &mut Vec::new(), &[b"SELECT", database.as_bytes()]).await?;
         ensure!(reply == Reply::Okay, "SELECT {database} returned {reply:?}");
         Ok(stream)
@@ -169,7 +173,7 @@ impl Generator<'_> {
         Ok(())
     }
 
-    fn node(&self, number: usize) -> SocketAddr {
+    fn node(&self, number: usize) -> Host {
         self.nodes[number % self.nodes.len()]
     }
 

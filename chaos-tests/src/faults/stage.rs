@@ -109,7 +109,7 @@ impl Stage<'_> {
 
 async fn wait_until_healthy(cluster: &Cluster, operator: &Operator) -> anyhow::Result<()> {
     let balancer = Balancer::new(operator.clone());
-    poll(2 * SETTLE_TIMEOUT, async || {
+    poll(SETTLE_TIMEOUT, async || {
         // Waiting does not help a node that has exited.
         if cluster.check_running().is_ok() {
             operator.check_bootstrapped().await?;

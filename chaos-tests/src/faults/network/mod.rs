@@ -22,6 +22,7 @@ use std::{
     net::{Ipv4Addr, SocketAddr},
     time::Duration,
 };
+use tokio::net::{TcpSocket, TcpStream};
 
 #[derive(Clone, Copy)]
 pub enum Port {
@@ -67,6 +68,21 @@ impl Network {
             Transport::Real(_) => (router::address(host), 7400 + port as u16).into(),
             Transport::Emulated(proxies) => (Ipv4Addr::LOCALHOST, proxies.first_port(host) + port as u16).into(),
         }
+    }
+
+    /// A Redis connection from the node's own machine, which needs no password.
+    pub async fn connect(&self, host: Host) -> anyhow::Result<TcpStream> {
+        let socket = match &self.transport {
+            Transport::Real(namespaces) => namespaces.socket(host)?,
+            Transport::Emulated(_) => TcpSocket::new_v4()?,
+        };
+        let stream = socket.connect(self.local_resp_address(host)).await?;
+        stream.set_nodelay(true)?;
+        Ok(stream)
+    }
+
+    pub fn local_resp_address(&self, host: Host) -> SocketAddr {
+        (Ipv4Addr::LOCALHOST, self.address(host, Port::Resp).port()).into()
     }
 
     /// The address that other nodes dial.

@@ -1,4 +1,4 @@
-//! A network namespace for each node, each joined by a veth pair to a hub, where the users are.
+//! A network namespace for each node, each joined by a veth pair to a hub, where the operator is.
 //!
 //! The namespaces have no names and no route to the outside. Only file descriptors and processes hold them, so the kernel removes them
 //! however the run ends.
@@ -20,6 +20,7 @@ use std::{
     process::Command,
     sync::Arc,
 };
+use tokio::net::TcpSocket;
 
 pub const HUB: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 1);
 
@@ -41,6 +42,14 @@ impl Namespaces {
         let hosts = Host::all(nodes).map(|host| Ok((host, attach(host, &hub)?))).collect::<anyhow::Result<_>>()?;
         hub.enter()?;
         Ok(Self { hosts, router, hub, diverted: Mutex::default() })
+    }
+
+    /// A socket on a node's machine.
+    pub fn socket(&self, host: Host) -> anyhow::Result<TcpSocket> {
+        self.hosts[&host].enter()?;
+        let socket = TcpSocket::new_v4();
+        self.hub.enter()?;
+        Ok(socket?)
     }
 
     /// Reconfigures the router. Links inside a region pass through it only while they have a fault, because the kernel is much cheaper.
