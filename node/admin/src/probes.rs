@@ -61,14 +61,21 @@ pub(super) async fn ready(node: Node, Query(query): Query<ReadinessQuery>) -> (S
     if let Some(reason) = node.control.as_ref().and_then(|control| control.exclusion()) {
         return readiness(&[reason.to_owned()]);
     }
-    if node.backend.connectivity() == Connectivity::Isolated && !query.scope.eq_ignore_ascii_case("local") {
-        return readiness(&[ISOLATED.to_owned()]);
+    if let Some(reason) = why_no_lease(&node).filter(|_| !query.scope.eq_ignore_ascii_case("local")) {
+        return readiness(&[format!("this node has no lease, because {reason}, and run `sojourn doctor`")]);
     }
     judged(&node.backend.topology(), node.started.elapsed())
 }
 
-const ISOLATED: &str = "this node reaches no majority of the regions, so it has no lease: check the links between the regions, \
-                        and run `sojourn doctor`";
+/// Only once waiting for the lease no longer helps.
+fn why_no_lease(node: &Node) -> Option<&'static str> {
+    // The last known leaders do not show this.
+    if node.admin.host.is_quorum_lost() {
+        return Some("no shard has a quorum: check the other nodes of its region");
+    }
+    let is_isolated = node.backend.connectivity() == Connectivity::Isolated;
+    is_isolated.then_some("it reaches no majority of the regions: check the links between them")
+}
 
 /// How long a node that starts waits for the leaders of all shards.
 const LEADERS_PATIENCE: Duration = Duration::from_secs(10);

@@ -329,6 +329,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
                 continue;
             }
             let since = self.batch.since().unwrap_or_else(tokio::time::Instant::now);
+            self.failover.note_oldest_request(since);
             self.make_room();
             tokio::select! {
                 biased;
@@ -415,6 +416,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
                     self.server.stats.bytes_in.add(bytes as u64);
                     let was_paused = self.server.pauses.was_paused_recently();
                     self.failover.set_overdue(was_paused);
+                    self.failover.note_oldest_request(tokio::time::Instant::now());
                     if was_paused && self.has_disconnected().await? {
                         tracing::info!(client = self.session.client.id, "dropping requests: client disconnected during a process pause");
                         return Err(End::Quietly);

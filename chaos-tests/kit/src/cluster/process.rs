@@ -102,7 +102,7 @@ impl Node {
             // The probe would need TLS there.
             return self.connect().and_then(|mut client| client.say("DBSIZE")).is_ok();
         }
-        http_get(self.http, "/readyz").is_ok_and(|(status, _)| status == 200)
+        http_get(self.http, "/readyz?scope=local").is_ok_and(|(status, _)| status == 200)
     }
 
     /// A connection for questions.

@@ -138,7 +138,9 @@ async fn in_a_long_outage_requests_fail_at_their_deadline_and_no_save_is_lost() 
         user.send("SET cart acknowledged").await;
         run.until(cut + seconds(4)).await;
         let pipeline = ["SET cart refused", "GET cart", "SET cart queued"].map(|command| user.try_send(command));
-        assert_eq!(join_all(pipeline).await, [None, None, None]);
+        let script = async |_| User::new(run).try_send("EVAL return(redis.call('append',KEYS[1],'!')) 1 cart").await;
+        let replies = futures::join!(join_all(pipeline), join_all((0..6).map(script)));
+        assert_eq!(replies, (vec![None; 3], vec![None; 6]));
         assert_eq!((run.now() - cut).as_secs(), 4 + 9, "those that have queued do not wait again");
         assert_eq!(connectivity(run), [Connectivity::Isolated; 3]);
 
@@ -161,4 +163,77 @@ async fn a_code_that_the_successor_has_redeemed_is_not_redeemed_again() {
         assert_eq!(futures::join!(user.try_send("GETDEL code"), rival), (None, Some(vec!["secret".to_owned()])));
     })
     .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_logout_stays_unconfirmed_when_its_key_is_used_again() {
+    cut_off(seconds(12), async |run| {
+        let logout = async |(key, ttl): (&str, u32)| {
+            let (user, other) = (User::new(run), User::new(run));
+            user.send(&format!("SET {key} alice EX 3600")).await;
+            run.until(run.scenario.fault_at + Duration::from_millis(200)).await;
+            let reuse = async {
+                sleep(Duration::from_millis(200)).await;
+                other.send(&format!("SET {key} anonymous EX {ttl}")).await
+            };
+            let delete = format!("DEL {key}");
+            futures::join!(user.try_send(&delete), reuse).0
+        };
+        assert_eq!(join_all([("session", 3_600), ("marker", 5)].map(logout)).await, [None, None]);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_save_outlives_the_deadline_that_the_successor_knows() {
+    cut_off(seconds(6), async |run| {
+        let user = User::new(run);
+        run.until(run.scenario.fault_at - seconds(1)).await;
+        user.send("SET cart replicated EX 4").await;
+        sleep(seconds(2)).await;
+        user.send("SET cart acknowledged EX 3600").await;
+        sleep(seconds(9)).await;
+        assert_eq!(user.send("GET cart").await, "acknowledged");
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_save_does_not_undo_a_later_logout() {
+    cut_off(seconds(6), async |run| {
+        let send_at = async |after_ms, command: String| {
+            run.until(run.scenario.fault_at + Duration::from_millis(after_ms)).await;
+            User::new(run).try_send(&command).await
+        };
+        let user = async |key: u64| {
+            User::new(run).send(&format!("SET {key} alice EX 3600")).await;
+            let save = send_at(3_500 + 7 * key, format!("SET {key} alice EX 3600"));
+            let (_, logout) = futures::join!(save, send_at(5_500 + 13 * key, format!("DEL {key}")));
+            assert_eq!(logout.as_deref(), Some("1"));
+            assert_eq!(User::new(run).send(&format!("GET {key}")).await, "");
+        };
+        join_all((0..12).map(user)).await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_revocation_waits_for_the_other_regions() {
+    cut_off(seconds(5), async |run| {
+        run.until(run.scenario.fault_at + seconds(1)).await;
+        assert_eq!(User::new(run).send("SOJOURN.REVOKE alice").await, "0");
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_node_of_a_region_knows_that_it_has_no_quorum() {
+    let script = async |run: &Arc<Run>| {
+        for (second, is_lost) in [(2, false), (5, true), (7, true), (16, false)] {
+            run.until(run.scenario.fault_at + seconds(second)).await;
+            let node = Node::all_in(run.scenario.victim.region).find_map(|node| run.cluster.running(node));
+            assert_eq!(node.expect("one is up").node.host.is_quorum_lost(), is_lost, "after {second} s");
+        }
+    };
+    play_script(Fault::NoQuorum, |scenario| scenario.lasts = Some(seconds(8)), script).await;
 }

@@ -21,6 +21,7 @@ pub struct FailoverWait(Arc<Mutex<History>>);
 struct History {
     queued: Option<Instant>,
     gave_up: Option<Instant>,
+    oldest_request: Option<Instant>,
     is_overdue: bool,
     has_disconnected: bool,
     last_write: Option<(Key, Token)>,
@@ -35,6 +36,15 @@ impl FailoverWait {
     /// Notes that a request has arrived while an earlier one was waiting. Replies are ordered, so a wait would stall other users.
     pub fn note_queued(&self) {
         self.0.lock().queued = Some(Instant::now());
+    }
+
+    /// Notes when the oldest request without a reply arrived. A command may queue, or take several steps, before it begins to wait.
+    pub fn note_oldest_request(&self, arrived: Instant) {
+        self.0.lock().oldest_request = Some(arrived);
+    }
+
+    pub(crate) fn longest_wait(&self) -> Duration {
+        self.0.lock().oldest_request.map_or(Duration::ZERO, |arrived| arrived.elapsed())
     }
 
     /// Sets whether the requests that start next may be old: they were sent before a process pause, or have queued behind one that

@@ -5,6 +5,7 @@ use crate::{
     host::Host,
     relocation::drain::RegionDrain,
 };
+use sojourn_core::{RegionId, control::Region};
 use std::{sync::Arc, time::Duration};
 
 /// How often a leader looks for sessions whose deadline has passed.
@@ -17,6 +18,18 @@ pub(crate) struct Expiry {
     pub drain: RegionDrain,
 }
 
+/// For how long after a failover its sessions expire only when they are used. Too many of them would hold up the expiry of others.
+const SPARED_MS_MAX: u64 = 60_000;
+
+impl Expiry {
+    /// The home regions whose former primary may soon return with later deadlines. An expiry here would win over its saves.
+    fn spared_homes(&self) -> Vec<RegionId> {
+        let (Some(world), now) = (self.host.world(), self.host.now_ms()) else { return Vec::new() };
+        let is_recent = |home: &&Region| home.cut.values().any(|gap| now.abs_diff(gap.fenced) < SPARED_MS_MAX);
+        world.regions.values().filter(|home| !home.is_reconciled()).filter(is_recent).map(|home| home.id).collect()
+    }
+}
+
 impl Controller for Expiry {
     const NAME: &'static str = "expiry";
 
@@ -25,7 +38,7 @@ impl Controller for Expiry {
     }
 
     async fn step(&mut self) -> StepResult {
-        let mut result = Ok(Next::Scheduled);
+        let (mut result, spared) = (Ok(Next::Scheduled), self.spared_homes());
         if let Some(router) = self.host.router.get() {
             self.host.shards.all().iter().for_each(|(_, shard)| router.tend_leases(shard));
             if !router.is_reconciling() {
@@ -34,7 +47,9 @@ impl Controller for Expiry {
         }
         for shard in self.host.shards.all().into_iter().map(|(_, shard)| shard).filter(|shard| shard.leads()) {
             // What could not be proposed is still due in the next round.
-            while shard.proposer.run_leader_tasks().await.inspect_err(|error| result = Err(error.into())) == Ok(true) {}
+            while shard.proposer.run_leader_tasks(&spared).await.inspect_err(|error| result = Err(error.into()))
+                == Ok(true)
+            {}
             if let Some(router) = self.host.router.get() {
                 router.start_move_commits(&shard);
             }

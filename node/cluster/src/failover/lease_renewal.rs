@@ -19,7 +19,7 @@ use sojourn_core::{
     control::{ControlState, FailoverMode, Grant},
     lease::renewal_ms,
 };
-use std::time::Duration;
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 use tokio::time::{Instant, timeout};
 
 /// How often a lease is renewed within its duration.
@@ -73,6 +73,7 @@ impl Controller for LeaseRenewal {
     async fn step(&mut self) -> StepResult {
         let Some(known) = self.world.latest() else { return Ok(Next::Scheduled) };
         let (leases, needs_leases) = (&self.store.host.leases, known.failover.mode == FailoverMode::Automatic);
+        self.store.host.router.get().inspect(|router| router.is_quorum_lost.store(self.quorum.is_lost(), Relaxed));
         if std::mem::take(&mut self.has_just_started) && needs_leases {
             leases.doubt(FIRST_LEASE_WITHIN);
         }

@@ -34,7 +34,7 @@ use sojourn_proto::wire::WrittenFormat;
 use sojourn_storage::env::{Env, SlewedClock};
 use std::{
     collections::BTreeSet,
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
 };
 use tokio::sync::watch;
 
@@ -116,6 +116,11 @@ impl Host {
         if let Some(router) = self.router.get() {
             router.contact.lock().note(world.failover.lease_ms, self.leases.now_ms());
         }
+    }
+
+    /// Whether this node has given up its lease because no shard has a quorum.
+    pub fn is_quorum_lost(&self) -> bool {
+        self.router.get().is_some_and(|router| router.is_quorum_lost.load(Relaxed))
     }
 
     /// Whether any node of the region is that short of memory.

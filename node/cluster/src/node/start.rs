@@ -210,6 +210,7 @@ impl RegionNode {
             regions,
             world,
             leases: leases.clone(),
+            is_quorum_lost: false.into(),
             contact: Default::default(),
             env: env.clone(),
             clock: self.host.clock.clone(),

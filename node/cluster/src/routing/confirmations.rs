@@ -11,7 +11,7 @@ use sojourn_consensus::{
     trace::{Reason, waiting},
 };
 use sojourn_core::{
-    Command, Key, Op, Outcome, Record,
+    Command, Key, Op, Outcome, Record, Request,
     request_routing::{Confirmation, may_log_out},
 };
 use sojourn_storage::env::millis;
@@ -67,7 +67,7 @@ impl LeaderView<'_> {
     pub(super) fn logouts_of(
         &self,
         commands: &[Command],
-        before: &BTreeMap<Key, Arc<Record>>,
+        (before, retries): (&BTreeMap<Key, Arc<Record>>, &BTreeSet<Request>),
         (index, outcomes): (Option<u64>, &mut [Outcome]),
     ) -> Awaited {
         let (mut logouts, mut found) = (self.router.logouts(self.held, self.now), BTreeMap::new());
@@ -77,6 +77,9 @@ impl LeaderView<'_> {
                 let Some(after) = after.filter(|_| *op != Op::LogoutVersion) else { return };
                 let records = (before.get(key).map(|record| &**record), &*after);
                 let wanted = logouts.classify(self.router.here, (key, op, &command.rules), records, index);
+                let of_retry =
+                    || logouts.classify_retry(key, op, self.now).filter(|_| retries.contains(&command.request));
+                let wanted = wanted.or_else(of_retry);
                 found.extend(wanted.map(|wanted| (key, (wanted, after))));
             });
         }

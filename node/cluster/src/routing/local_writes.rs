@@ -109,7 +109,7 @@ fn attempt(view: &LeaderView<'_>, batch: &WriteBatch) -> Result<Attempt, WriteEr
         .filter(|keys| keys.len() > 1)
         .map(|keys| keys.into_iter().cloned().collect())
         .collect();
-    let mut before = BTreeMap::new();
+    let (mut before, mut retries) = (BTreeMap::new(), BTreeSet::new());
     let obstacles = router.with_leases(&held, |table, state, now_ms| {
         let obstacles = obstacles(view, (table, state, now_ms), &needs);
         if obstacles.is_empty() {
@@ -118,6 +118,8 @@ fn attempt(view: &LeaderView<'_>, batch: &WriteBatch) -> Result<Attempt, WriteEr
             let live =
                 |key: &Key| Some((key.clone(), state.record(key).filter(|record| record.is_live(view.now))?.clone()));
             before.extend(batch.keys().iter().filter_map(live));
+            retries
+                .extend(commands.iter().map(|command| command.request).filter(|request| state.has_answered(*request)));
         }
         obstacles
     })?;
@@ -136,7 +138,7 @@ fn attempt(view: &LeaderView<'_>, batch: &WriteBatch) -> Result<Attempt, WriteEr
             transactions.iter().for_each(|keys| table.end_transaction(keys, router.leases.now_ms()));
         }
         let ((index, mut outcomes), view) = (logged?, LeaderView::new(&router, &held)?);
-        let mut awaited = view.logouts_of(&commands, &before, (index, &mut outcomes));
+        let mut awaited = view.logouts_of(&commands, (&before, &retries), (index, &mut outcomes));
         match (by_policy, index.filter(|_| may_have_written(&outcomes))) {
             (Some(wanted), Some(index)) => awaited.push((wanted, index)),
             // These show a value without writing one.

@@ -60,7 +60,7 @@ use sojourn_proto::wire::WrittenFormat;
 use sojourn_storage::env::{Env, PlantedBugs, SlewedClock, WatchReceiver};
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Weak},
+    sync::{Arc, Weak, atomic::AtomicBool},
     time::Duration,
 };
 use tokio::{sync::Semaphore, time::Instant};
@@ -124,6 +124,8 @@ pub struct SessionRouter {
     pub(crate) leases: Arc<Leases>,
     /// When the grantors of those leases have answered.
     pub(crate) contact: Mutex<MajorityContact>,
+    /// Whether no shard has answered this node for longer than an election. Probed under automatic failover only.
+    pub(crate) is_quorum_lost: AtomicBool,
     pub(crate) env: Env,
     pub(crate) clock: Arc<SlewedClock>,
     /// Sessions that moved to another home region and were seen there.

@@ -4,14 +4,14 @@
 //! deadlines that a changed policy no longer allows in memory, and destroys the remaining sessions of revoked users.
 
 use super::{Sessions, WriteBatch};
-use sojourn_core::{Command, Key, Op, Record, Stamp, state::ENDED_PER_APPLY_MAX};
+use sojourn_core::{Command, Key, Op, Record, RegionId, Stamp, state::ENDED_PER_APPLY_MAX};
 
 /// How many overdue sessions one entry handles.
 const DUE_MAX: usize = 512;
 
 impl Sessions {
-    /// The commands that are due at `now`, if any, and whether there are more.
-    pub(super) fn due_commands(&self, now: Stamp) -> Option<(WriteBatch, bool)> {
+    /// The commands that are due at `now`, if any, and whether there are more. No session of the `spared` home regions expires.
+    pub(super) fn due_commands(&self, now: Stamp, spared: &[RegionId]) -> Option<(WriteBatch, bool)> {
         let (mut commands, (mut keys, has_more_touches)) = (Vec::new(), self.touches.tend(&self.state));
         let known = self.touches.known();
         let state = self.state.read();
@@ -20,6 +20,7 @@ impl Sessions {
         for (key, record) in due {
             match known.deadline(now, &state, &key, &record) {
                 Some(later) if later > now && record.absolute_deadline > now => keys.push(key),
+                _ if spared.contains(&record.home) => {}
                 Some(_) | None => commands.push(expire(key, &record, now)),
             }
         }

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::raft::RunningGroup;
 use futures::TryFutureExt;
-use sojourn_core::{Command, Outcome, Stamp};
+use sojourn_core::{Command, Outcome, RegionId, Stamp};
 use sojourn_proto::wire::WrittenFormat;
 use sojourn_storage::{
     env::{Env, SlewedClock, spawn},
@@ -177,8 +177,8 @@ impl Proposer {
     ///
     /// # Errors
     /// See [`WriteError`]; whatever was not done is due again next time.
-    pub async fn run_leader_tasks(&self) -> Result<bool, WriteError> {
-        let Some((batch, more)) = self.group.machine().due_commands(self.lead()?) else { return Ok(false) };
+    pub async fn run_leader_tasks(&self, spared: &[RegionId]) -> Result<bool, WriteError> {
+        let Some((batch, more)) = self.group.machine().due_commands(self.lead()?, spared) else { return Ok(false) };
         self.write(batch).await.map(|_| more)
     }
 

@@ -92,11 +92,7 @@ impl Logouts {
             Confirmation::Entry(*index)
         });
         let Some(before) = before.filter(|_| !after.is_expiry()) else {
-            let may_repeat = op.deletes()
-                || may_empty(op, 0)
-                || sets_deadline(op)
-                || matches!(op, Op::Move { .. } | Op::Rename { .. } | Op::Login { .. });
-            return may_repeat.then_some(Confirmation::LastChange);
+            return could_log_out(op).then_some(Confirmation::LastChange);
         };
         if after.life != Life::Live || after.incarnation != before.incarnation {
             self.ended.extend(index.map(|index| (key.clone(), (index, forget_at))));
@@ -111,6 +107,22 @@ impl Logouts {
         let may_repeat_inherited = before.is_brief() && before.written <= self.since && sets_deadline(op);
         earlier.or(may_repeat_inherited.then_some(Confirmation::LastChange))
     }
+
+    /// What must be confirmed before a retry of `op` is answered from the deduplication table. The key may have been used again
+    /// since the first attempt, so its record does not show whether that was a logout.
+    pub fn classify_retry(&self, key: &Key, op: &Op, now: Stamp) -> Option<Confirmation> {
+        let may_be_inherited = now < self.since.saturating_add(EXACT_LIFETIME_MS_MAX) && could_log_out(op);
+        let known = self.ended.get(key).map(|(index, _)| Confirmation::Entry(*index));
+        known.or(may_be_inherited.then_some(Confirmation::LastChange))
+    }
+}
+
+/// Whether `op` is a logout for some sessions.
+fn could_log_out(op: &Op) -> bool {
+    op.deletes()
+        || may_empty(op, 0)
+        || sets_deadline(op)
+        || matches!(op, Op::Move { .. } | Op::Rename { .. } | Op::Login { .. })
 }
 
 /// Predicts whether `op` will end or shorten the session `record`. A wrong guess only costs time.

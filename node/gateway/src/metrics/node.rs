@@ -11,7 +11,7 @@ use sojourn_cluster::{
     node::RegionNode,
     rpc::messages::status::{LogFigures, NodeStatus, SealingStatus},
 };
-use sojourn_core::{NamespaceId, ShardId, migration::NOTES};
+use sojourn_core::{NamespaceId, ShardId, lease::Connectivity, migration::NOTES};
 use sojourn_storage::log::LogStatistics;
 use std::{collections::BTreeMap, sync::atomic::Ordering};
 
@@ -72,7 +72,8 @@ pub fn measure(make: &Maker<'_>, totals: &Totals, node: Option<&RegionNode>) -> 
 }
 
 fn state(make: &Maker<'_>, node: Option<&RegionNode>, status: Option<&NodeStatus>) -> prometheus::Result<()> {
-    let is_ready = status.is_some_and(|status| status.ready);
+    let is_isolated = node.is_some_and(|node| node.host.connectivity() == Connectivity::Isolated);
+    let is_ready = status.is_some_and(|status| status.ready) && !is_isolated;
     make.gauge("ready", "Whether the node can serve sessions.")?.set(is_ready.into());
 
     let busy = f64::from(status.and_then(|status| status.busy_permille).unwrap_or(0)) / 1_000.0;

@@ -7,8 +7,10 @@ use crate::{
     error::Error,
 };
 use sojourn_cluster::api::revocations::revoke;
+use sojourn_core::lease::RECONNECT_WAIT_MS;
 use sojourn_proto::sessions::Failure;
 use std::{sync::Arc, time::Duration};
+use tokio::time::Instant;
 
 /// How long to wait for regions that do not answer. They learn of the revocation later.
 const WAIT: Duration = Duration::from_secs(2);
@@ -26,10 +28,17 @@ fn revoke_user(call: &mut Call<'_>) -> Planned {
         return Err(Error::new("ERR the user name must not be empty; no sessions were revoked"));
     }
     Ok(Plan::task(async move {
-        let revoked = revoke(&*server.backend, (namespace.id, namespace.policy.rules(true)), &user, WAIT).await?;
-        if revoked.bound_ms != Some(0) {
-            return Err(format!("NOREPLICAS {}", Failure::NotEverywhere).into());
+        let last_attempt = Instant::now() + Duration::from_millis(RECONNECT_WAIT_MS) - WAIT;
+        let mut destroyed = 0;
+        loop {
+            let revoked = revoke(&*server.backend, (namespace.id, namespace.policy.rules(true)), &user, WAIT).await?;
+            destroyed += revoked.destroyed;
+            if revoked.bound_ms == Some(0) {
+                return replying(move |reply| reply.count(destroyed));
+            }
+            if Instant::now() > last_attempt || !server.backend.connectivity().is_reconnecting() {
+                return Err(format!("NOREPLICAS {}", Failure::NotEverywhere).into());
+            }
         }
-        replying(move |reply| reply.count(revoked.destroyed))
     }))
 }

@@ -4,6 +4,7 @@
 
 mod in_doubt;
 mod outages;
+mod overtaken;
 mod waiter;
 
 pub(super) use outages::Outages;
@@ -11,7 +12,9 @@ pub(super) use outages::Outages;
 use super::ShardRouter;
 use crate::{backend::Unavailable, routing::ForwardScope, rpc::request_age::RequestAge};
 use in_doubt::Baseline;
+use overtaken::forbid_recreation;
 use sojourn_core::{Answer, Command, Outcome, Projection, Query, ShardId};
+use std::borrow::Cow;
 use waiter::Waiter;
 
 impl ShardRouter {
@@ -35,15 +38,19 @@ impl ShardRouter {
         commands: &[Command],
         age: &RequestAge,
     ) -> Result<Vec<Outcome>, Unavailable> {
-        let write = |commands| self.write_served((shard, ForwardScope::World), commands, age);
+        let target = (shard, ForwardScope::World);
         // These have retries of their own.
         let is_compound = |command: &Command| {
             command.op.concerns_no_session() || command.rules.migration_home.is_some() || self.is_apart(command)
         };
         let waiter = Waiter::new(self, shard, commands.iter().flat_map(Command::keys).collect(), age);
         let Some(mut waiter) = waiter.filter(|_| !commands.iter().any(is_compound)) else {
-            return write(commands).await;
+            return self.write_served(target, commands, age).await;
         };
+        let mut sent = Cow::Borrowed(commands);
+        if waiter.awaits_own_region() && waiter.own_outage().is_some() {
+            forbid_recreation(&waiter, &mut sent);
+        }
         // A write that has not been sent is never in doubt.
         waiter.until_served().await?;
         if !waiter.has_replica() && (waiter.any_outage().is_some() || waiter.awaits_own_region()) {
@@ -54,14 +61,16 @@ impl ShardRouter {
         }
         let (mut baseline, mut outcomes) = (Baseline::new(&waiter), Vec::new());
         loop {
-            let rest = &commands[outcomes.len()..];
-            match waiter.attempt(write(rest)).await {
+            let error = match waiter.attempt(self.write_served(target, &sent[outcomes.len()..], age)).await {
                 Ok(written) => {
                     outcomes.extend(written);
                     break;
                 }
-                Err(error) => outcomes.extend(Box::pin(until_resolved(&mut waiter, &mut baseline, rest, error)).await?),
-            }
+                Err(error) => error,
+            };
+            forbid_recreation(&waiter, &mut sent);
+            let rest = &sent[outcomes.len()..];
+            outcomes.extend(Box::pin(until_resolved(&mut waiter, &mut baseline, rest, error)).await?);
             if outcomes.len() == commands.len() {
                 break;
             }

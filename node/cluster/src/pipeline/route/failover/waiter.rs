@@ -101,8 +101,7 @@ impl<'a> Waiter<'a> {
             let mut suspected = None;
             loop {
                 sleep(CHECK_EVERY).await;
-                if self.age.elapsed() >= RECONNECT_WAIT_MAX && self.route.host.connectivity() == Connectivity::Isolated
-                {
+                if self.is_hopeless() {
                     return self.route.host.here();
                 }
                 // The shard's leader holds a request through a failback, and knows whether it has been applied.
@@ -244,9 +243,15 @@ impl<'a> Waiter<'a> {
         true
     }
 
+    /// Whether the outage is a long one, and the client has waited long enough.
+    fn is_hopeless(&self) -> bool {
+        self.route.host.connectivity() == Connectivity::Isolated
+            && (self.is_overdue || self.age.elapsed().max(self.connection.longest_wait()) >= RECONNECT_WAIT_MAX)
+    }
+
     fn has_time_left(&self) -> bool {
         if self.awaits_own_region() {
-            let has_time = self.age.elapsed() < RECONNECT_WAIT_MAX;
+            let has_time = self.age.elapsed() < RECONNECT_WAIT_MAX && !self.is_hopeless();
             if !has_time {
                 self.connection.set_overdue(true);
             }
@@ -285,7 +290,7 @@ impl<'a> Waiter<'a> {
     }
 
     /// A home region of the keys that has an outage, by this node's replica.
-    fn own_outage(&self) -> Option<RegionId> {
+    pub fn own_outage(&self) -> Option<RegionId> {
         self.outage_among(self.keys.iter().filter_map(|key| Some(self.replica(key)?.home)))
     }
 
