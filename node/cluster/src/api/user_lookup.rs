@@ -38,6 +38,11 @@ enum Cause {
 /// # Errors
 /// [`Unavailable::Refused`] with the cause and the fix if it cannot. Any other error if a shard does not answer.
 pub async fn check(backend: &dyn Backend, id: NamespaceId) -> Result<(), Unavailable> {
+    check_for(backend, id, false).await
+}
+
+/// The same. A gRPC caller `states_users` in its writes, so its hashes without one are anonymous.
+pub(super) async fn check_for(backend: &dyn Backend, id: NamespaceId, states_users: bool) -> Result<(), Unavailable> {
     let region = backend.region();
     let Some(namespace) = region.namespaces.get(&id) else { return Ok(()) };
     // Whoever mints ids states the user at each login.
@@ -64,6 +69,7 @@ pub async fn check(backend: &dyn Backend, id: NamespaceId) -> Result<(), Unavail
             break;
         }
     }
+    causes.retain(|cause| !states_users || *cause != Cause::Hash);
     causes.first().and_then(|cause| refusal(namespace, *cause)).map_or(Ok(()), Err)
 }
 
