@@ -114,7 +114,7 @@ const steps = {
   async "a new cluster has no alerts"(page) {
     await headline(page, "No active alerts");
     await page.getByText("Region na: 3 of 3 nodes ready, 4 shards, 4 sessions.").waitFor();
-    for (const node of ["na-0", "na-1", "na-2"]) await row(page, node).getByText("ready").waitFor();
+    for (const node of ["na-0", "na-1", "na-2"]) await row(page, node).getByText("ready", { exact: true }).waitFor();
     await photograph(page, "well");
   },
 
@@ -168,7 +168,7 @@ const steps = {
     await page.getByRole("dialog").getByRole("button", { name: "Drain na-1" }).click();
     await row(page, "na-1").getByText("draining", { exact: true }).waitFor();
     await row(page, "na-1").getByRole("button", { name: "Stop draining" }).click();
-    await row(page, "na-1").getByText("ready").waitFor();
+    await row(page, "na-1").getByText("ready", { exact: true }).waitFor();
   },
 
   async "a killed node is named with its runbook and the command that starts it"(page) {
@@ -197,7 +197,7 @@ const steps = {
   async "the page of a frozen or dead node points to the others, and goes on after"(page) {
     for (const fault of ["stop", "kill"]) {
       // The page offers only nodes that were ready in its last update.
-      await row(page, "na-1").getByText("ready").waitFor();
+      await row(page, "na-1").getByText("ready", { exact: true }).waitFor();
       dev(fault, "na-0");
       await headline(page, "na-0 is not responding");
       assert.match(await page.getByRole("link", { name: "Open na-1" }).getAttribute("href"), /^\/\/127.0.0.1:\d+\/dashboard$/);
@@ -215,7 +215,7 @@ const as = (role) => (page) => page.route("**/v1/me", (route) => route.fulfill({
 const roles = {
   async "a viewer sees everything and may press nothing"() {
     const page = await open({}, as("viewer"));
-    await row(page, "na-1").getByText("ready").waitFor();
+    await row(page, "na-1").getByText("ready", { exact: true }).waitFor();
     assert.equal(await page.getByRole("button", { name: "Drain" }).count(), 0);
     await page.context().close();
   },
