@@ -102,5 +102,7 @@ impl Contract {
     pub const UNSTABLE_REGION: Self = Self { errors: Errors::Any, readiness: Readiness::Any, ..Self::LONG_OUTAGE };
     pub const PARTIAL_LOSS: Self = Self { served_within_s: Some(15.0), ..Self::UNSTABLE_REGION };
     pub const OVERLOAD: Self = Self { errors: Errors::Logins, normal_within_s: Some(5.0), ..Self::WAIT };
+    /// Writes fail until there is space, as `docs/guarantees.md` says.
+    pub const FULL_DISK: Self = Self { errors: Errors::Any, ..Self::WAIT };
     pub const SAFETY: Self = Self { is_safety_only: true, ..Self::UNSTABLE_REGION };
 }

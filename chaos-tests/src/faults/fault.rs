@@ -24,7 +24,7 @@ pub enum Fault {
     Reload,
     WrongClock,
     StalledDisks,
-    /// Writes so many megabytes while one node's disk is full.
+    /// Writes so many megabytes while one node's disk is full, or until they have been refused for the fault's length.
     FullDisk(usize),
     /// Writes so many megabytes.
     Bulk(usize),
@@ -121,7 +121,7 @@ impl Fault {
         )
     }
 
-    /// Whether it leaves data, settings, relays or dead connections behind that would affect the next drill.
+    /// Whether it leaves data, settings or dead connections behind that would affect the next drill.
     pub fn taints_cluster(self) -> bool {
         matches!(
             self,
@@ -132,6 +132,7 @@ impl Fault {
                 | Self::Upgrade
                 | Self::Flap
                 | Self::Drop(_, Disconnect::Forget)
+                | Self::Drop(Links::LocalPeers, _)
         )
     }
 

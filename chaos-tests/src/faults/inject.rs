@@ -83,7 +83,17 @@ impl Injector<'_> {
             }
             Fault::FullDisk(megabytes) => {
                 let ballast = cluster.disks.get(&host).context("the node has no disk of its own")?.fill()?;
-                self.generator(Host { node: host.node + 1, ..host }).bulk(megabytes).await?;
+                let generator = self.generator(Host { node: host.node + 1, ..host });
+                let refused = async {
+                    while self.recorder.lock().load.refused == 0 {
+                        sleep(Duration::from_millis(100)).await;
+                    }
+                    sleep(length).await;
+                };
+                tokio::select! {
+                    written = generator.bulk(megabytes) => written?,
+                    () = refused => {}
+                }
                 drop(ballast);
                 // A node may exit when its disk fails. Its supervisor would restart it.
                 cluster.start(&[host])?;

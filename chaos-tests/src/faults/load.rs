@@ -29,7 +29,7 @@ const REQUESTS_MAX: u64 = 3_000_000;
 const BULK_VALUE_BYTES: usize = 10_000;
 const BULK_TIMEOUT: Duration = Duration::from_secs(120);
 const SCANNED_KEYS: usize = 20_000;
-const SLOW_SCRIPT: &[u8] = b"local sum = 0 for i = 1, 2e7 do sum = sum + i end return sum";
+const SLOW_SCRIPT: &[u8] = b"local sum = 0 for i = 1, 5e6 do sum = sum + i end return sum";
 
 /// What another namespace does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -68,7 +68,7 @@ pub fn run(args: &FaultsArgs) -> anyhow::Result<()> {
     // Before the runtime starts its threads, which inherit the namespaces.
     let mounts = mounts::Private::enter().ok();
     let namespaces = if args.emulated { Err(anyhow!("--emulated")) } else { Namespaces::enter(args.nodes.into()) };
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
 
     let seed = args.seed.unwrap_or_else(|| rand::random_range(0..1_000_000));
     let setup = describe_setup(args, seed, namespaces.as_ref().err(), mounts.is_some());

@@ -1,10 +1,11 @@
 //! The results of all drills, with the binaries side by side.
 
 use super::{
-    contract::Check,
+    contract::{Check, Contract},
     expected_failures,
     judge::{Judgement, Side, Tally},
     machine::Machine,
+    rows,
 };
 use crate::figures::{at, table};
 use anyhow::ensure;
@@ -98,10 +99,8 @@ impl Report {
 
     /// Over the rows in which a region is lost entirely.
     fn failover_time(&self, binary: &str) -> Option<String> {
-        let is_total = |entry: &Entry| {
-            super::rows::all()
-                .any(|row| row.name == entry.row && row.contract == super::contract::Contract::REGION_LOSS)
-        };
+        let is_total =
+            |entry: &Entry| rows::all().any(|row| row.name == entry.row && row.contract == Contract::REGION_LOSS);
         let losses = self.entries.iter().filter(|entry| entry.binary == binary && is_total(entry));
         let judgements = losses.filter_map(|entry| entry.judgement.as_ref());
         let mut times = Vec::from_iter(judgements.map(|judgement| judgement.served_after_s.unwrap_or(f64::INFINITY)));

@@ -54,8 +54,9 @@ pub const CONTRACT: &[Row] = &[
     row("nothing", 2, &[Nothing], Contract::UNNOTICED, "nothing"),
     row("packet-loss", 10, &[Impair(Links::Wan, Loss(0.01))], Contract::WAIT, "all links drop 1 % of packets"),
     row("slow-link", 15, &[Impair(Links::Wan, Mbit(10)), Bulk(15)], Contract::WAIT, "links of 10 Mbit/s get a backlog of 15 MB"),
-    row("large-packets", 10, &[Impair(Links::Pair, Mtu(1200)), Bulk(1)], Contract::WAIT, "a link drops packets above 1200 bytes"),
+    row("large-packets", 14, &[Impair(Links::Pair, Mtu(1200)), Bulk(1)], Contract::WAIT, "a link drops packets above 1200 bytes"),
     row("slow-dns", 8, &[SlowDns, Drop(Links::Region, Reset)], Contract::WAIT, "DNS takes 1.2 s while a region reconnects"),
+    row("slow-dns-local", 8, &[SlowDns, Drop(Links::LocalPeers, Reset)], Contract::WAIT, "DNS takes 1.2 s while a node reconnects to its region"),
     row("firewall", 8, &[Drop(Links::Region, Forget)], Contract::WAIT, "a region's firewall forgets all connections"),
     row("cut-2s", 2, CUT_OFF, Contract::WAIT, "a region is cut off for 2 s"),
     row("node-killed", 5, &[Kill(Nodes::One)], Contract::NODE_LOSS, "a node is killed"),
@@ -102,7 +103,7 @@ pub const FURTHER: &[Row] = &[
     row("flapping", 0, &[Flap], Contract::UNSTABLE_REGION, "a region is lost: flapping"),
     row("killed-twice", 0, &[KillTwice], Contract::UNSTABLE_REGION, "a region is lost twice, and fails back by itself"),
     row("bulk-write", 0, &[Bulk(100)], Contract::WAIT, "100 MB are written at once"),
-    row("full-disk", 0, &[FullDisk(100)], Contract::WAIT, "100 MB are written while a disk is full"),
+    row("full-disk", 3, &[FullDisk(100)], Contract::FULL_DISK, "100 MB are written while a disk is full"),
     row("upgrade", 0, &[Upgrade], Contract::WAIT, "each node is upgraded, and the upgrade is finalized"),
 ];
 

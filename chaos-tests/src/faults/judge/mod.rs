@@ -7,7 +7,7 @@ mod timeline;
 
 use super::{
     contract::{Check, Contract, Errors, LOGIN_S_MAX, Readiness},
-    history::{Action, Habit, History, Load, Page, Session},
+    history::{Action, Habit, History, Load, Page, Read, Session},
     topology::{REGIONS, next_region},
 };
 use harms::Harm;
@@ -174,11 +174,14 @@ impl Rules<'_> {
         let may_fail = match self.contract.errors {
             Errors::None => false,
             Errors::Logins => page.action == Action::Login,
-            // A traveller's write that is in flight may have an unknown outcome.
-            Errors::InRegion => history.troubled.contains(&page.via.region) || session.habit == Habit::Travels,
+            Errors::InRegion => history.troubled.contains(&page.via.region),
             Errors::Any => true,
         };
-        may_fail && is_exposed && history.returned.is_none_or(|returned| page.began < returned)
+        // The guarantees allow an error for a write from another region that a failover leaves with an unknown outcome.
+        let is_in_doubt = session.habit == Habit::Travels
+            && page.read != Read::Failed
+            && self.last_failover.is_some_and(|at| page.began < at);
+        (may_fail || is_in_doubt) && is_exposed && history.returned.is_none_or(|returned| page.began < returned)
     }
 
     /// Only a failover may lose a save, only one that had no time to replicate, and only for a user who used another region.

@@ -1,6 +1,6 @@
 use super::*;
 use crate::faults::{
-    history::{Epoch, Probe, Read},
+    history::{Epoch, Probe},
     topology::Host,
 };
 use Action::{Audit, Login, Logout, Replay, Save};
@@ -110,6 +110,17 @@ fn pages_may_fail_only_in_the_lost_region_and_until_it_is_back() {
     }
     let judgement = judge(&outage(vec![fails(12.0, NA), Session { home: 1, ..fails(12.0, EU) }]), &Contract::SAFETY);
     assert_eq!([judgement.trouble.harms[&FailedPage], judgement.elsewhere.harms[&FailedPage]], [1, 1]);
+}
+
+#[test]
+fn only_a_travellers_write_may_be_left_in_doubt_by_a_failover() {
+    let write = |at| unacknowledged(page(at, Save(1), &[0]));
+    assert_eq!(forbidden(user(Habit::Travels, &[write(10.0)]), Contract::WAIT_OR_FAIL_OVER), []);
+    for (habit, page) in
+        [(Habit::Stays, write(10.0)), (Habit::Travels, write(14.0)), (Habit::Travels, unread(10.0, Save(1)))]
+    {
+        assert_eq!(forbidden(user(habit, &[page]), Contract::WAIT_OR_FAIL_OVER), [FailedPage]);
+    }
 }
 
 #[test]

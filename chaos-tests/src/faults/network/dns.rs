@@ -16,7 +16,7 @@ impl Dns {
     /// Serves until the runtime ends, to the processes of the run only.
     pub async fn start(nodes: usize, private: mounts::Private) -> anyhow::Result<Self> {
         let socket = Arc::new(UdpSocket::bind((HUB, 53)).await?);
-        // A caching daemon of the machine would not know these names.
+        // The machine's own resolver would not know these names.
         let files =
             [("/etc/resolv.conf", format!("nameserver {HUB}")), ("/etc/nsswitch.conf", "hosts: files dns".into())];
         for (target, line) in files {
