@@ -27,6 +27,7 @@ struct Story {
 }
 
 #[test]
+#[ignore = "four regions, two failovers and searches of whole disks: run by .ci/full"]
 fn no_byte_of_a_session_is_on_a_disk_outside_its_area() {
     let world = crate::spec("na,eu,apac,north", 1).dev();
     let story = Story { world, marks: RefCell::default() };
