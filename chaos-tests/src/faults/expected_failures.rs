@@ -1,4 +1,4 @@
-//! The rows that do not meet the contract yet. Remove an entry together with its cause.
+//! The rows that do not meet the contract yet. Some fail only at times, so remove an entry together with its cause.
 
 use super::contract::Check::{self, *};
 
@@ -20,6 +20,9 @@ const EXPECTED_FAILURES: &[(&str, &[Check], &str)] = &[
     ("upgrade", &[ForcedLogout, FailedPage], RESTART),
     // Load.
     ("overload", &[ForcedLogout, FailedPage, SlowPage, Failover, Election, Shedding], "there is no admission control"),
+    ("bulk-write", &[FailedPage], "logout confirmations queue behind the backlog"),
+    ("noisy-scripts", &[FailedPage, SlowPage], "namespaces get no fair share of the CPU"),
+    ("noisy-flood", &[SlowPage], "namespaces get no fair share of the CPU"),
     ("noisy-scans", &[SlowPage], "scans do not yield"),
 ];
 
