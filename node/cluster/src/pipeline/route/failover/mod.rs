@@ -59,7 +59,7 @@ impl ShardRouter {
             );
             Box::pin(waiter.retry(|| self.read_served(shard, &probes))).await?;
         }
-        let (mut baseline, mut outcomes) = (Baseline::new(&waiter), Vec::new());
+        let (mut baseline, mut outcomes, mut unconfirmed) = (Baseline::new(&waiter), Vec::new(), None);
         loop {
             let error = match waiter.attempt(self.write_served(target, &sent[outcomes.len()..], age)).await {
                 Ok(written) => {
@@ -70,7 +70,12 @@ impl ShardRouter {
             };
             forbid_recreation(&waiter, &mut sent);
             let rest = &sent[outcomes.len()..];
-            outcomes.extend(Box::pin(until_resolved(&mut waiter, &mut baseline, rest, error)).await?);
+            // This error says that the write was applied, which later ones must not hide.
+            if matches!(error, Unavailable::NotCopied { .. }) {
+                unconfirmed = Some(error.clone());
+            }
+            let resolved = Box::pin(until_resolved(&mut waiter, &mut baseline, rest, error)).await;
+            outcomes.extend(resolved.map_err(|error| unconfirmed.take().unwrap_or(error))?);
             if outcomes.len() == commands.len() {
                 break;
             }
