@@ -21,10 +21,19 @@ export class Users {
   }
 
   async revoke(user: string | number, deadline: number): Promise<number> {
-    const count = await this.cluster.send<number>(["SOJOURN.REVOKE", this.#validate(user)], deadline);
+    const count = await this.#send(this.#validate(user), deadline);
     if (count === 0 && !this.#isVerified) await this.#verify(deadline);
     this.#isVerified = true;
     return count;
+  }
+
+  async #send(user: string, deadline: number): Promise<number> {
+    try {
+      return await this.cluster.send<number>(["SOJOURN.REVOKE", user], deadline);
+    } catch (error) {
+      if (!(error instanceof SojournError) || !error.message.includes("cannot find its sessions' users")) throw error;
+      throw new SojournError("NO_USER_PATH", error.message, { cause: error });
+    }
   }
 
   #validate(user: unknown): string {
@@ -34,12 +43,12 @@ export class Users {
     return name;
   }
 
-  /** A namespace without the user path revokes nothing and reports success. RESP cannot read its settings, so this tries them out. */
+  /** A namespace with another user path revokes nothing and reports success. RESP cannot read its settings, so this tries them out. */
   async #verify(deadline: number): Promise<void> {
     const probe = `sojourn-session-probe:${randomUUID()}`;
     const session = this.path.split(".").reduceRight<unknown>((value, step) => ({ [step]: value }), probe) as object;
     await this.cluster.send(["SET", probe, this.codec.encode(session), "EX", "60"], deadline);
-    await this.cluster.send(["SOJOURN.REVOKE", probe], deadline);
+    await this.#send(probe, deadline);
     if ((await this.cluster.send(["DEL", probe], deadline)) === 0) return;
     const fix = `sojourn namespace set NAME --fields json --user-path ${this.path}`;
     throw new SojournError("NO_USER_PATH", `nothing was revoked, because the namespace does not find the user in sessions; run: ${fix}`);

@@ -86,11 +86,7 @@ fn what_destroys_takes_a_name(world: &Cluster) {
 }
 
 fn sessions_are_ended_as_they_are_listed(world: &Cluster) {
-    let unknown = world.done(&["session", "revoke", "8"]).out;
-    assert!(
-        unknown.contains("does not know which users they belong to") && !unknown.contains("logged out"),
-        "{unknown}"
-    );
+    world.run(&["session", "revoke", "8"]).reports(1, &["cannot find its sessions' users", "--user-path"]);
     let listed = world.json(&["session", "list", "--pattern", "a"])[0]["id"].as_str().expect("a hash").to_owned();
 
     // A node that is frozen takes connections, as this does.

@@ -63,8 +63,11 @@ async fn all_succeed(cluster: &Cluster, client: &Client, case: &str) {
 async fn all_fail(cluster: &Cluster, client: &Client, fix: &str) {
     let reply = cluster.answer_at(1, "SOJOURN.REVOKE 7");
     assert!(reply.starts_with("-ERR namespace default cannot find") && reply.contains(fix), "{reply}");
-    let error = client.revoke("7").await.expect_err(fix).to_string();
-    assert!(error.contains(fix), "{error}");
+    match client.revoke("7").await {
+        // Hashes may be the gRPC caller's own anonymous sessions.
+        revoked if fix == "they are hashes" => assert_eq!(revoked.expect(fix).destroyed, 0),
+        revoked => assert!(revoked.expect_err(fix).to_string().contains(fix)),
+    }
     for command in COMMANDS {
         let said = cluster.run(command);
         said.reports(1, &[fix]);

@@ -297,7 +297,8 @@ fn a_log_is_full(ward: &Ward) {
         write();
         ward.world.redis_at(1, "SOJOURN.REVOKE alice")
     };
-    let refused = until_found("the last segment is full", revoke, |reply| reply != ":0");
+    let is_logged = |reply: &str| reply == ":0" || reply.contains("cannot find its sessions' users");
+    let refused = until_found("the last segment is full", revoke, |reply| !is_logged(reply));
     assert!(refused.starts_with('-') && refused.contains("disk"), "a revocation does not wait for space: {refused}");
     delete(&ward.mend(
         ("critical", "disk_full"),
