@@ -17,6 +17,8 @@ fn requests_wait_for_the_successor_unless_their_connection_is_shared() {
     assert_eq!(cluster.served_at(na(0), "SET home 1"), "+OK");
     assert_eq!(cluster.served_at(eu(0), "MSET eu:read 2 eu:counter 5 eu:saved 1 eu:ended 1"), "+OK");
     until("they are replicated", || cluster.redis_at(na(0), "KEYS eu:*") == "*4");
+    // For so long after a node has reached the other regions, shared connections wait too.
+    sleep(Duration::from_secs(6));
     cluster.dev(&["stop", "eu-0"]).done();
     let requests = [
         ("GET eu:read", "2"),

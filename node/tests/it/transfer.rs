@@ -84,7 +84,7 @@ async fn sessions_that_stay_come_back_in_their_area() {
 
     world.set_default(&[("stay", "area"), ("fields", "json"), ("user_path", "user")]);
     until("all regions keep to it", || world.get("/v1/regions/areas")["stage"] == "done");
-    assert_eq!([world.answer_at(1, "SET american v"), world.answer_at(101, "SET european v")], ["+OK", "+OK"]);
+    assert_eq!([world.answer_at(1, "SET american {}"), world.answer_at(101, "SET european v")], ["+OK", "+OK"]);
     world.done(&["session", "revoke", "7"]);
     for command in [&["export"][..], &["backup", &backup]] {
         world.run(&[command, &["--area", "europe"]].concat()).reports(1, &["in area americas", "region eu"]);
