@@ -12,6 +12,7 @@
 pub mod detours;
 pub mod frame;
 mod handshake;
+mod link_health;
 mod pages;
 mod peer_clocks;
 mod pending_calls;
@@ -29,6 +30,7 @@ mod throttle;
 mod tls;
 
 pub use handshake::{Greeting, Identity, Purpose, frame_format, read_message};
+pub use link_health::{LinkHealth, LinkState};
 pub use proxy::{OutboundProxy, read_head};
 pub use remote_roster::{RemoteIdentity, RemoteRoster, Traffic, UnknownRemote};
 pub use reply::Reply;

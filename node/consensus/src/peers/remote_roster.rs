@@ -3,7 +3,7 @@
 //! Between regions, a node is addressed by a number that includes its region. So the same [`super::Rpc`] works within
 //! a region and between regions, only over another [`super::Network`].
 
-use super::SlowLinks;
+use super::{LinkHealth, SlowLinks};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sojourn_core::{NodeId, RegionId};
@@ -34,6 +34,8 @@ pub struct RemoteRoster {
     detours: Mutex<BTreeMap<NodeId, NodeId>>,
     /// What the probes of [`super::detours`] have measured.
     pub slow_links: SlowLinks,
+    /// The state of the links to their nodes.
+    pub links: LinkHealth,
 }
 
 /// Bytes exchanged between this node and the nodes of one region.

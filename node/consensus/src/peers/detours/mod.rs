@@ -220,6 +220,7 @@ impl Inner {
             sleep(PROBE_PAUSE).await;
         }
         self.roster.note_detour(peer.id, None);
+        self.roster.links.remove(peer.id);
     }
 
     /// Whether the way that is taken answers in the usual time.
@@ -241,6 +242,7 @@ impl Inner {
 
     async fn is_answered(&self, peer: &Peer, ways: &[Way], patience: Duration) -> bool {
         let sent_ms = self.env.clock.boot_ms();
+        self.roster.links.note_probe(peer.id);
         ways.iter().for_each(|way| self.tell(peer.id, *way, &Message::Probe { sent_ms }));
         timeout(patience, peer.until(|route| route.is_answered_since(sent_ms).then_some(()))).await.is_ok()
     }
@@ -280,6 +282,8 @@ impl Inner {
                 let (Some(peer), now_ms) = (peer, self.env.clock.boot_ms()) else { return };
                 peer.change(|route| route.hear(way, received, (sent_ms, now_ms)));
                 if let Some(region) = RemoteRoster::region_of(from).filter(|_| peer.route.lock().way == way) {
+                    let usual = peer.route.lock().round_trip();
+                    self.roster.links.note_answer(from, usual);
                     self.roster.slow_links.note(region, Duration::from_millis(now_ms.saturating_sub(sent_ms)));
                 }
             }

@@ -160,6 +160,11 @@ impl Route {
         self.is_trusted.then(|| (self.way, Duration::from_millis(round_trip.timeout_ms())))
     }
 
+    /// The usual round trip of the way that is taken.
+    pub fn round_trip(&self) -> Duration {
+        Duration::from_millis(if self.way == Way::Direct { self.direct.usual_ms } else { self.detour.usual_ms })
+    }
+
     /// The round trip, if the peer is reached directly.
     pub fn direct_ms(&self) -> Option<u64> {
         (self.is_trusted && self.way == Way::Direct).then_some(self.direct.usual_ms)
