@@ -192,7 +192,8 @@ impl Entry {
             10 => Edition::Format10,
             11 => Edition::Format11,
             12 => Edition::Format12,
-            _ => Edition::Format13,
+            13 => Edition::Format13,
+            _ => Edition::Format14,
         }
     }
 }

@@ -184,9 +184,11 @@ pub enum Edition {
     Format11,
     /// Those of format 12.
     Format12,
+    /// Those of format 13.
+    Format13,
     /// Those of this build.
     #[default]
-    Format13,
+    Format14,
 }
 
 /// How long tombstones are kept if [`Bug::TombstonesByWindow`] is planted, in ms.
