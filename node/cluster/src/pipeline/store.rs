@@ -244,7 +244,10 @@ impl Backend for Store {
     }
 
     fn subscribe(&self) -> broadcast::Receiver<Arc<Notice>> {
-        self.pubsub.notices.subscribe()
+        let notices = self.pubsub.notices.subscribe();
+        // The subscriber takes the topology's positions for the last changes that it has missed.
+        self.route.forget_topology();
+        notices
     }
 
     fn publish(&self, namespace: NamespaceId, channel: Bytes, message: Bytes) {

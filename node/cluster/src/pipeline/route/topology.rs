@@ -49,11 +49,36 @@ impl ShardRouter {
         topology
     }
 
+    pub fn forget_topology(&self) {
+        *self.topology.lock() = None;
+    }
+
     /// Where clients reach the other regions, as far as these have told the world.
     fn client_addresses_elsewhere(&self) -> BTreeMap<String, BTreeSet<String>> {
         let world = self.host.world();
         let others = world.iter().flat_map(|world| world.regions.values());
         let told = others.filter(|region| region.id != self.host.options.region && !region.clients.is_empty());
         told.map(|region| (region.name.clone(), region.clients.clone())).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{
+        backend::Backend,
+        tests::{World, key, set},
+    };
+
+    #[tokio::test(start_paused = true)]
+    async fn positions_include_every_change_from_before_a_subscription() {
+        let world = World::founded(79, 1).await;
+        let store = &world.node(1).store;
+        let applied = || store.topology().shards[&store.topology().shard_of(&key(7))].applied;
+        for value in 0..3 {
+            let before = applied();
+            store.write_one(set(7, value)).await.expect("written");
+            let _notices = store.subscribe();
+            assert!(applied() > before);
+        }
     }
 }
