@@ -61,6 +61,14 @@ pub(super) async fn ready(node: Node, Query(query): Query<ReadinessQuery>) -> (S
     if let Some(reason) = node.control.as_ref().and_then(|control| control.exclusion()) {
         return readiness(&[reason.to_owned()]);
     }
+    if node.admin.host.is_stopping() {
+        return readiness(&["this node is stopping".to_owned()]);
+    }
+    if node.admin.host.health.is_isolated() {
+        let reason =
+            "no shard has a quorum, and most nodes of this region do not answer: check them and the links to them";
+        return readiness(&[reason.to_owned()]);
+    }
     if let Some(reason) = why_no_lease(&node).filter(|_| !query.scope.eq_ignore_ascii_case("local")) {
         return readiness(&[format!("this node has no lease, because {reason}, and run `sojourn doctor`")]);
     }

@@ -1,6 +1,6 @@
 //! A node of a multi-region cluster. Each module imports only those listed before it; `docs/architecture.md` has the map.
 //!
-//! - Foundations: [`controller`], [`backend`], [`geo`], [`drafting`], [`api`], [`rpc`].
+//! - Foundations: [`controller`], [`backend`], [`geo`], [`drafting`], [`api`], [`health`], [`rpc`].
 //! - A node's state and its request path: [`shards`], [`routing`], [`host`], [`metadata`], [`status`], [`pipeline`].
 //! - Background work: [`membership`], `relocation`, [`replication`], [`control`], `failover`, [`cleanup`].
 //! - [`admin`] serves operators, and [`node`] puts it all together.
@@ -14,6 +14,7 @@ pub mod controller;
 pub mod drafting;
 mod failover;
 pub mod geo;
+pub mod health;
 pub mod host;
 pub mod membership;
 pub mod metadata;

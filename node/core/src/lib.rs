@@ -49,6 +49,7 @@ pub mod slot_set;
 pub mod state;
 pub mod stored_form;
 pub mod stream_admission;
+pub mod timing;
 pub mod tombstones;
 pub mod touch;
 pub mod version_token;

@@ -288,6 +288,7 @@ impl Policy {
             minted_ids: if minted { MintedIds::New } else { MintedIds::UsedOnce { absolute_ms: self.absolute_ms } },
             migration_home: None,
             bypasses_migration: false,
+            delayed_since: None,
         }
     }
 

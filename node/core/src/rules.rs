@@ -30,6 +30,8 @@ pub struct Rules {
     pub migration_home: Option<RegionId>,
     /// Set for a client's write that bypasses a store migration, as in phase 5. No leader proposes it in an earlier phase.
     pub bypasses_migration: bool,
+    /// When the request arrived, if an outage has delayed it. It does not create a session again that was deleted since.
+    pub delayed_since: Option<Stamp>,
 }
 
 /// How a command treats the sessions whose ids Sojourn minted, whichever of its keys they are.

@@ -21,6 +21,7 @@ wire_struct!(Rules {
     @4 minted_ids,
     @12 migration_home,
     @12 bypasses_migration,
+    @14 delayed_since,
 });
 wire_enum!(MintedIds { 0 => AsOthers, 1 => UsedOnce { absolute_ms }, 2 => New });
 wire_struct!(Command { request, key, rules, touched, op });

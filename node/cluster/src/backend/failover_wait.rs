@@ -2,12 +2,18 @@
 //! retry by themselves.
 
 use parking_lot::Mutex;
-use sojourn_core::{Key, Token};
-use std::{sync::Arc, time::Duration};
+use sojourn_core::{Key, Token, lease::Connectivity, request_routing::retry::Sharing, timing::HICCUP};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{task::futures::TaskLocalFuture, time::Instant};
 
 /// For how long a connection counts as shared, and for how long its requests fail at once after one was given up.
 const REMEMBERED_FOR: Duration = Duration::from_secs(10);
+
+/// For how long after a wait a connection's requests count as delayed: they have queued behind it, or save what it has read.
+const DELAYED_FOR: Duration = Duration::from_secs(2);
+
+/// How many of its own deletes a connection remembers during an outage.
+const DELETED_MAX: usize = 16_384;
 
 tokio::task_local! {
     static CURRENT: FailoverWait;
@@ -25,6 +31,15 @@ struct History {
     is_overdue: bool,
     has_disconnected: bool,
     last_write: Option<(Key, Token)>,
+    /// When the first request arrived that an outage has delayed, and when the last one was seen waiting.
+    delayed: Option<(Instant, Instant)>,
+    deleted: BTreeSet<Key>,
+}
+
+impl History {
+    fn delayed_since(&self) -> Option<Instant> {
+        self.delayed.filter(|(_, last)| last.elapsed() < DELAYED_FOR).map(|(since, _)| since)
+    }
 }
 
 impl FailoverWait {
@@ -80,8 +95,43 @@ impl FailoverWait {
         self.0.lock().gave_up = Some(Instant::now());
     }
 
-    pub(crate) fn has_given_up(&self) -> bool {
-        self.0.lock().gave_up.is_some_and(|at| at.elapsed() < REMEMBERED_FOR)
+    pub(crate) fn sharing(&self) -> Sharing {
+        match self.is_shared() {
+            true if self.0.lock().gave_up.is_some_and(|at| at.elapsed() < REMEMBERED_FOR) => Sharing::Stalled,
+            true => Sharing::Shared,
+            false => Sharing::Alone,
+        }
+    }
+
+    /// Notes that a request is waiting for an outage to end.
+    pub(crate) fn note_delayed(&self) {
+        let (mut history, now) = (self.0.lock(), Instant::now());
+        history.delayed = Some((history.delayed_since().or(history.oldest_request).unwrap_or(now), now));
+    }
+
+    /// By how much an outage may have delayed the requests that start now. A script can queue behind those of other connections.
+    pub(crate) fn delay(&self, connectivity: Connectivity) -> Option<Duration> {
+        let history = self.0.lock();
+        let may_be_delayed = |at: &Instant| {
+            connectivity.is_cut_off() || connectivity == Connectivity::Recovering && at.elapsed() >= HICCUP
+        };
+        history.delayed_since().or(history.oldest_request.filter(may_be_delayed)).map(|since| since.elapsed())
+    }
+
+    pub(crate) fn note_deleted(&self, keys: Vec<Key>) {
+        let deleted = &mut self.0.lock().deleted;
+        if deleted.len() >= DELETED_MAX {
+            deleted.clear();
+        }
+        deleted.extend(keys);
+    }
+
+    pub(crate) fn has_deleted(&self, key: &Key) -> bool {
+        self.0.lock().deleted.contains(key)
+    }
+
+    pub(crate) fn forget_deleted(&self) {
+        self.0.lock().deleted.clear();
     }
 
     /// A reply can overtake the replication of its write.

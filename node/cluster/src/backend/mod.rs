@@ -234,7 +234,7 @@ pub struct ShardPlace {
 }
 
 /// How long a request waits for a leader that answers nothing at all before it fails. Slow links between regions lengthen it.
-pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+pub const REQUEST_TIMEOUT: Duration = sojourn_core::timing::LEADER_SILENCE;
 
 /// One result for each request, in order.
 pub type Results<T> = Vec<Result<T, Unavailable>>;
@@ -253,9 +253,6 @@ pub struct Hint {
 
 /// When callers should retry if no leader answered.
 pub(crate) const RETRY_AFTER_MS: u64 = 500;
-
-/// How long another node may answer nothing at all before this node looks for the leader again.
-pub(crate) const TRY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The pause between two attempts.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(20);

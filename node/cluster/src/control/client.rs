@@ -149,7 +149,7 @@ impl ControlMember {
         let known = self.known.version();
         let mut ahead = directory.others();
         ahead.retain(|region| directory.location(*region).is_some_and(|told| told.control > known));
-        ahead.sort_by_key(|region| Reverse(directory.heard(*region)));
+        ahead.sort_by_key(|region| Reverse(directory.health.last_answer(*region)));
         let nodes = |region| directory.voter(region).into_iter().chain(directory.nodes_for(region, Slot::default()));
         ahead.into_iter().flat_map(nodes).collect()
     }

@@ -89,7 +89,6 @@ impl ControlMember {
         }
         let (round_trip_ms, mut distances) = (*samples_ms.iter().min()?, self.distances.lock());
         samples_ms.iter().for_each(|_| distances.measured.entry(region).or_default().note(round_trip_ms));
-        self.directory.note_round_trip(Duration::from_millis(distances.longest_here_ms()));
         Some(round_trip_ms)
     }
 

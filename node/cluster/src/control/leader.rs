@@ -304,8 +304,9 @@ impl ControlMember {
             let voters =
                 figures.followers.iter().filter(|(voter, _)| RemoteRoster::region_of(**voter) == Some(*region));
             let voted = voters.filter_map(|(_, voter)| Some(now_ms.saturating_sub(voter.silent_ms?))).max();
-            let answered = self.directory.heard(*region);
-            voted.max(answered.map(millis)).max(asked_ms.get(region).copied())
+            let answered =
+                self.directory.health.last_answer(*region).map(|at| now_ms.saturating_sub(millis(at.elapsed())));
+            voted.max(answered).max(asked_ms.get(region).copied())
         };
         state.regions.keys().filter_map(|region| Some((*region, heard(region)?))).collect()
     }

@@ -50,7 +50,8 @@ impl Control {
 impl ControlMember {
     /// Answers [`Question::Lease`].
     pub(super) fn grant_leases(&self, holder: RegionId, request: &LeaseRequest) -> Answer {
-        let Some(known) = self.known.latest() else { return Answer::News { state: None } };
+        let known = self.known.latest().filter(|_| self.directory.health.accept_heartbeat(request.node));
+        let Some(known) = known else { return Answer::News { state: None } };
         self.liveness.lock().note(holder, request, known.failover.lease_ms, self.now_ms());
         if self.grantor.lock().grant(&known, holder, request, self.now_ms()) {
             return Answer::Leased;

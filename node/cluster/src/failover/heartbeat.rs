@@ -2,7 +2,6 @@
 //!
 //! Requests go out at a fixed rate without waiting for earlier ones, so a jump in the delay costs no lease.
 
-use super::stall_detector::StallDetector;
 use crate::{control::Control, pipeline::store::Store, replication::revocations::catch_up};
 use sojourn_core::{Bug, RegionId, control::ControlState, lease::renewal_ms};
 use sojourn_storage::env::spawn;
@@ -20,7 +19,6 @@ const ROUND_TRIP_MS_MAX: u64 = 2_000;
 
 pub(super) struct Heartbeat {
     sender: Arc<Sender>,
-    stalls: StallDetector,
     /// The last attempt to get leases while this node had none.
     acquiring: Option<JoinHandle<()>>,
 }
@@ -35,7 +33,7 @@ struct Sender {
 impl Heartbeat {
     pub fn new(store: Store, control: Control) -> Self {
         let sender = Arc::new(Sender { store, control, connected_until_ms: AtomicU64::new(0) });
-        Self { sender, stalls: StallDetector::default(), acquiring: None }
+        Self { sender, acquiring: None }
     }
 
     /// Whether a majority of the grantors has recently granted a request.
@@ -45,10 +43,11 @@ impl Heartbeat {
 
     /// Sends one heartbeat. A node whose disks stall still asks for leases: it can serve reads, and the other regions may be
     /// no better off.
-    pub fn send(&mut self, world: Arc<ControlState>, has_quorum: bool) {
+    pub fn send(&mut self, world: Arc<ControlState>) {
         let (sender, host) = (self.sender.clone(), &self.sender.store.host);
-        let is_stalled = self.stalls.check(host) || sender.control.is_log_full();
-        let can_commit = has_quorum && !is_stalled || host.env.planted_bugs.has(Bug::RenewsWithoutQuorum);
+        let can_commit = host.health.can_commit() && !sender.control.is_log_full()
+            || host.env.planted_bugs.has(Bug::RenewsWithoutQuorum);
+        let has_quorum = !host.health.is_quorum_lost();
         let mut homes = if has_quorum { world.leasable_homes(host.here()) } else { BTreeSet::new() };
         let has_any =
             world.regions.values().any(|home| homes.contains(&home.id) && host.leases.is_valid(home.id, home.epoch));

@@ -6,7 +6,7 @@
 //!
 //! It asks the grantors (`heartbeat`) or, until there are any, the control group's leader.
 
-use super::{heartbeat::Heartbeat, quorum_probe::QuorumProbe};
+use super::heartbeat::Heartbeat;
 use crate::{
     control::{Control, NotAgreed, WorldWatch},
     controller::{Controller, Next, Schedule, StepError, StepResult},
@@ -19,7 +19,7 @@ use sojourn_core::{
     control::{ControlState, FailoverMode, Grant},
     lease::renewal_ms,
 };
-use std::{sync::atomic::Ordering::Relaxed, time::Duration};
+use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 /// How often a lease is renewed within its duration.
@@ -45,17 +45,16 @@ const IDLE: Duration = Duration::from_secs(1);
 pub(super) struct LeaseRenewal {
     store: Store,
     control: Control,
-    quorum: QuorumProbe,
     world: WorldWatch,
     heartbeat: Heartbeat,
     has_just_started: bool,
 }
 
 impl LeaseRenewal {
-    pub fn new(store: Store, control: Control, quorum: QuorumProbe) -> Self {
+    pub fn new(store: Store, control: Control) -> Self {
         let world = WorldWatch::new(&control);
         let heartbeat = Heartbeat::new(store.clone(), control.clone());
-        Self { store, control, quorum, world, heartbeat, has_just_started: false }
+        Self { store, control, world, heartbeat, has_just_started: false }
     }
 }
 
@@ -73,13 +72,12 @@ impl Controller for LeaseRenewal {
     async fn step(&mut self) -> StepResult {
         let Some(known) = self.world.latest() else { return Ok(Next::Scheduled) };
         let (leases, needs_leases) = (&self.store.host.leases, known.failover.mode == FailoverMode::Automatic);
-        self.store.host.router.get().inspect(|router| router.is_quorum_lost.store(self.quorum.is_lost(), Relaxed));
         if std::mem::take(&mut self.has_just_started) && needs_leases {
             leases.doubt(FIRST_LEASE_WITHIN);
         }
         if needs_leases && known.has_grantors() {
             let every = Duration::from_millis(renewal_ms(known.failover.lease_ms));
-            self.heartbeat.send(known, !self.quorum.is_lost());
+            self.heartbeat.send(known);
             if !self.heartbeat.is_connected() {
                 return Err(
                     StepError::from("no majority of the control group's voters grants leases").retry_within(every)
@@ -89,7 +87,7 @@ impl Controller for LeaseRenewal {
         }
         // The time before the first heartbeat is no outage.
         self.store.host.note_connected(&known);
-        if needs_leases && self.quorum.is_lost() {
+        if needs_leases && self.store.host.health.is_quorum_lost() {
             return Err(StepError::from("no shard has a reachable quorum").retry_within(ASK_AGAIN_AFTER));
         }
         if needs_leases || leases.is_in_doubt() {

@@ -13,11 +13,9 @@ pub(crate) mod background;
 pub(crate) mod driver;
 mod heartbeat;
 pub(crate) mod lease_renewal;
-mod quorum_probe;
 pub(crate) mod reconcile;
 mod scheduler;
-mod stall_detector;
-pub(crate) mod stall_notice;
+pub(crate) mod self_check;
 pub(crate) mod start_over;
 pub(crate) mod unsettled_pages;
 
@@ -29,15 +27,13 @@ use crate::{
 };
 use driver::Driver;
 use lease_renewal::LeaseRenewal;
-use quorum_probe::QuorumProbe;
 use scheduler::Failover;
 use std::sync::Arc;
 
 /// Starts the controllers that concern failover.
 pub(crate) fn start(driver: Driver, controllers: &ControllerGroup) {
     let Driver { host, store, directory, control, .. } = &driver;
-    let quorum = QuorumProbe::new(host.clone(), store.route.clone());
-    controllers.spawn_pair(LeaseRenewal::new(store.clone(), control.clone(), quorum.clone()), quorum);
+    controllers.spawn(LeaseRenewal::new(store.clone(), control.clone()));
     let (host, directory, world) = (host.clone(), directory.clone(), WorldWatch::new(control));
     controllers.spawn(RouteUpdate { host, directory, world, was_failing_back: false });
     controllers.spawn(Failover::new(Arc::new(driver)));

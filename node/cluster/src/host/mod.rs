@@ -14,6 +14,7 @@ use crate::{
         admit::memory_full::{MemoryFull, MemoryPressure},
     },
     controller::ControllerGroup,
+    health::OwnHealth,
     routing::{RemoteRegions, SessionRouter, waits::WaitReason},
     rpc::{Peers, region_client::RegionClient},
     shards::Shards,
@@ -34,12 +35,14 @@ use sojourn_proto::wire::WrittenFormat;
 use sojourn_storage::env::{Env, SlewedClock};
 use std::{
     collections::BTreeSet,
-    sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
+    sync::{Arc, OnceLock},
 };
 use tokio::sync::watch;
 
 /// See the module's documentation.
 pub struct Host {
+    /// Whether this node reaches a quorum, and can commit.
+    pub health: OwnHealth,
     /// What the nodes of the region have reported about their memory.
     pub(crate) memory_full: MemoryFull,
     pub(crate) env: Env,
@@ -120,7 +123,7 @@ impl Host {
 
     /// Whether this node has given up its lease because no shard has a quorum.
     pub fn is_quorum_lost(&self) -> bool {
-        self.router.get().is_some_and(|router| router.is_quorum_lost.load(Relaxed))
+        self.health.is_quorum_lost() && self.world().is_some_and(|world| world.is_leased(self.here()))
     }
 
     /// Whether any node of the region is that short of memory.
@@ -179,7 +182,7 @@ impl Host {
     }
 
     /// Whether this node is stopping: it hands over its leaderships and takes no new ones.
-    pub(crate) fn is_stopping(&self) -> bool {
+    pub fn is_stopping(&self) -> bool {
         self.until_handover.is_stopped()
     }
 
@@ -211,7 +214,7 @@ impl Host {
     /// The region's agreed state, which says which shard serves which slot. `None` until this node has applied the
     /// founding of the region: by an older slot table it would send writes to shards where nobody looks for them
     /// later. Also `None` while the node cannot reach the other regions, if there are any.
-    pub(crate) fn agreed(&self) -> Option<Arc<RegionState>> {
+    pub fn agreed(&self) -> Option<Arc<RegionState>> {
         Some(self.region()).filter(|region| region.world != 0 && self.router().is_ok())
     }
 

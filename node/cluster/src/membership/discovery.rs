@@ -62,7 +62,7 @@ impl Discovery {
             if let Ok(Some(told)) = answer
                 && directory.believe(region, "(reported by a third region)", told, &self.host.region())
             {
-                directory.note_heard(region, self.host.env().clock.boot());
+                directory.health.note_discovery(region, true);
                 return true;
             }
         }
@@ -120,10 +120,10 @@ impl Controller for DirectDiscovery {
     async fn step(&mut self) -> StepResult {
         let Discovery { host, directory, enquiry, .. } = &self.discovery;
         if directory.ask(self.region, &**enquiry, &host.region()).await {
-            directory.note_heard(self.region, host.env.clock.boot());
+            directory.health.note_discovery(self.region, true);
             *self.due.lock() = Instant::now() + ASK_EVERY;
         } else {
-            directory.note_asked(self.region, false);
+            directory.health.note_discovery(self.region, false);
         }
         Ok(if directory.location(self.region).is_some() { Next::Scheduled } else { Next::Within(ASK_AGAIN_AFTER) })
     }

@@ -6,7 +6,7 @@ pub mod upgrade;
 pub(crate) mod wait_applied;
 
 use crate::{
-    backend::{REQUEST_TIMEOUT, RETRY_AFTER_MS, RETRY_PAUSE, TRY_TIMEOUT, Unavailable},
+    backend::{REQUEST_TIMEOUT, RETRY_AFTER_MS, RETRY_PAUSE, Unavailable},
     host::Host,
     rpc::{Handlers, forwarding::WireResult, local, remote},
 };
@@ -92,6 +92,6 @@ impl Metadata {
                 Ok(Err(_)) => Err(WriteError::Stopped),
             };
         }
-        self.host.peers.call(local::CHANGE, leader, command, TRY_TIMEOUT).await?
+        self.host.peers.call(local::CHANGE, leader, command, sojourn_core::timing::CALL).await?
     }
 }

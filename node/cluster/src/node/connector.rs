@@ -5,7 +5,7 @@ use crate::{
     admin::restore,
     cleanup::{residency::ResidencyEnforcement, tombstones::TombstoneCollector, user_erasure, user_index},
     control::{Control, ControlOptions, namespaces::NamespaceSync},
-    failover::{self, driver::Driver, stall_notice::StallNotice},
+    failover::{self, driver::Driver, self_check::HealthReport},
     geo::home_choice::Region,
     membership::discovery::Discovery,
     pipeline::remote_requests::RemoteRequests,
@@ -19,15 +19,13 @@ use crate::{
         Handlers, Peers,
         directory::{Neighbour, RegionDirectory},
         region_client::RegionClient,
-        silent_nodes::SilentNodes,
     },
 };
 use futures::future::BoxFuture;
 use sojourn_consensus::{
     peers::{
         ConnectOptions, Enquiry, Inbound, Network, Receiver, RemoteIdentity, RemoteRoster, Rpc, RpcOptions, TcpNetwork,
-        Traffic,
-        detours::{Detours, Message},
+        Traffic, detours::Detours,
     },
     trace::Tracer,
 };
@@ -39,7 +37,6 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 pub struct WorldConnector {
     neighbours: BTreeMap<RegionId, Neighbour>,
     roster: Arc<RemoteRoster>,
-    silent_nodes: Arc<SilentNodes>,
     rpc: Rpc,
     receiver: Arc<dyn Receiver>,
     bounds: StreamBounds,
@@ -75,16 +72,7 @@ impl WorldConnector {
         let network = detours.clone().map_or(direct, |detours| Arc::new(detours));
         let rpc = Rpc::new(env.clone(), network, RpcOptions { page_bytes: bounds.part_bytes, ..RpcOptions::default() });
         let receiver = detours.map_or(rpc.receiver(), |detours| detours.receiver(rpc.receiver()));
-        Self {
-            neighbours,
-            roster,
-            silent_nodes: Arc::default(),
-            rpc,
-            receiver,
-            bounds,
-            compare_every: COMPARE_EVERY,
-            sweep_every: SWEEP_EVERY,
-        }
+        Self { neighbours, roster, rpc, receiver, bounds, compare_every: COMPARE_EVERY, sweep_every: SWEEP_EVERY }
     }
 
     /// Compares every replica with its source region once per `compare_every`.
@@ -108,9 +96,7 @@ impl WorldConnector {
 
     /// The directory of the other regions. It is empty until their nodes have answered.
     pub fn directory(&self, own: Region) -> Arc<RegionDirectory> {
-        let mut directory = RegionDirectory::new(own, self.neighbours.clone(), self.roster.clone());
-        directory.silent_nodes = self.silent_nodes.clone();
-        Arc::new(directory)
+        Arc::new(RegionDirectory::new(own, self.neighbours.clone(), self.roster.clone()))
     }
 
     /// The part that `node` plays in the control group.
@@ -170,11 +156,7 @@ impl WorldConnector {
                 control: control.clone(),
             };
             failover::start(driver, &controllers);
-            controllers.spawn(StallNotice {
-                log: storage.log.clone(),
-                directory: directory.clone(),
-                peers: peers.clone(),
-            });
+            controllers.spawn(HealthReport::new(host.clone(), storage.log.clone()));
             controllers.spawn(ResidencyEnforcement::new(
                 store.clone(),
                 storage.clone(),
@@ -224,18 +206,12 @@ impl WorldConnector {
 
     /// Receives the frames that nodes of other regions send.
     pub fn receiver(&self) -> Arc<dyn Receiver> {
-        Arc::new(Counted {
-            roster: self.roster.clone(),
-            silent_nodes: self.silent_nodes.clone(),
-            receiver: self.receiver.clone(),
-        })
+        Arc::new(Counted { roster: self.roster.clone(), receiver: self.receiver.clone() })
     }
 }
 
-/// Counts the bytes that other regions send and notes who is alive, then hands their frames on. This is below the relay, whose
-/// probes are the only sign of life of a node that is slow to answer.
+/// Counts the bytes that other regions send, then hands their frames on.
 struct Counted {
-    silent_nodes: Arc<SilentNodes>,
     roster: Arc<RemoteRoster>,
     receiver: Arc<dyn Receiver>,
 }
@@ -246,10 +222,6 @@ const LENGTH_BYTES: u64 = 4;
 impl Receiver for Counted {
     fn receive(&self, inbound: Inbound) {
         if let Inbound::Frame { from, bytes, .. } = &inbound {
-            self.silent_nodes.note_heard(*from);
-            if let Some(Message::Passed { from: origin, .. }) = Message::of(bytes) {
-                self.silent_nodes.note_heard(origin);
-            }
             let received_bytes = bytes.len() as u64 + LENGTH_BYTES;
             self.roster.count(*from, Traffic { sent_bytes: 0, received_bytes });
         }

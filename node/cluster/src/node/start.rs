@@ -8,7 +8,7 @@ use crate::{
     admin::Operator,
     cleanup::{expiry::Expiry, log_space::LogSpace, user_erasure::Eraser, user_index::UserIndex},
     controller::Supervisor,
-    failover::unsettled_pages,
+    failover::{self_check::QuorumProbe, unsettled_pages},
     host::{
         Host, NodeOptions,
         clocks::{ClockCheck, Clocks},
@@ -90,6 +90,7 @@ impl RegionNode {
         let host = Arc::new(Host {
             peers: Peers { rpc, written: options.proposer.written.clone() },
             leases: Arc::new(Leases::new(env.clock.clone())),
+            health: Default::default(),
             memory_full: Default::default(),
             shards: Shards::default(),
             router: OnceLock::new(),
@@ -179,6 +180,7 @@ impl RegionNode {
         until_handover.spawn(SlotMigration::new(host.clone(), store.route.clone(), metadata.clone()));
         until_shutdown.spawn(LogSpace { host: host.clone(), log: storage.log.clone() });
         until_shutdown.spawn(LoadMonitor::new(host.clone(), reporter.clone()));
+        until_shutdown.spawn(QuorumProbe { host: host.clone(), route: store.route.clone() });
         until_handover.spawn(LeaderRefresh { route: store.route.clone() });
     }
 
@@ -210,7 +212,6 @@ impl RegionNode {
             regions,
             world,
             leases: leases.clone(),
-            is_quorum_lost: false.into(),
             contact: Default::default(),
             env: env.clone(),
             clock: self.host.clock.clone(),

@@ -107,6 +107,9 @@ impl RemoteRequests {
         is_migrating: bool,
         reply: Responder<Versioned<Vec<WireResult<Outcome>>>>,
     ) {
+        if self.store.host.health.is_isolated() {
+            return reply.refuse(ISOLATED);
+        }
         let region = reply.region();
         if reply.raw.is_late() {
             // Nothing was written, and the sender tries again at once if the write is not too old for it.
@@ -118,7 +121,7 @@ impl RemoteRequests {
         let migration = self.store.migration.clone();
         let is_program = matches!(commands.first(), Some(Command { op: Op::Run { .. }, .. }));
         let pipeline = is_program.then(|| self.store.route.codec.upgrade().map(super::Pipeline::new)).flatten();
-        self.store.propose.forwarded.push(reply.raw.served("write").run(async move {
+        self.store.propose.forwarded.push(reply.raw.served("write").run(reply.deadline().scope(async move {
             let written = if let Some(pipeline) = pipeline {
                 Box::pin(pipeline.run_programs(region, commands)).await
             } else if is_migrating {
@@ -131,7 +134,7 @@ impl RemoteRequests {
             }
             let told: Vec<_> = written.into_iter().map(WireResult).collect();
             reply.send(&told);
-        }));
+        })));
     }
 
     fn read(
@@ -140,8 +143,11 @@ impl RemoteRequests {
         purpose: ReadPurpose,
         reply: Responder<Fallible<Answer>>,
     ) {
+        if self.store.host.health.is_isolated() {
+            return reply.refuse(ISOLATED);
+        }
         let region = reply.region();
-        let read = self.read_for(region, (key.clone(), projection), purpose);
+        let read = reply.deadline().scope(self.read_for(region, (key.clone(), projection), purpose));
         let (requests, served) = (self.clone(), reply.raw.served("read"));
         self.store.propose.forwarded.push(served.run(async move {
             let answer = only(read.await).map(|answer| requests.shown_to(region, &key, answer));
@@ -153,6 +159,9 @@ impl RemoteRequests {
     }
 
     fn recall(&self, key: Option<Key>, reply: Responder<Fallible<bool>>) {
+        if self.store.host.health.is_isolated() {
+            return reply.refuse(ISOLATED);
+        }
         // Also shards that hold no slots by this node's slot table, which may be out of date.
         let shards =
             if key.is_some() { vec![None] } else { self.store.topology().shards.keys().copied().map(Some).collect() };
@@ -169,6 +178,7 @@ impl RemoteRequests {
     }
 }
 
+const ISOLATED: &str = "this node has lost the others of its region";
 const STARTS_OR_STOPS: &str = "this node is starting or stopping";
 
 /// Whether another node of this region may know better. Whoever is refused asks the next one, but takes an error for the region's word.

@@ -7,10 +7,7 @@
 //! anew, and finds the sessions that are left.
 
 use crate::{
-    backend::moving::pins_homes,
-    host::Host,
-    pipeline::propose::ShardLeader,
-    routing::{Deadline, SessionRouter},
+    backend::moving::pins_homes, host::Host, pipeline::propose::ShardLeader, routing::SessionRouter, rpc::Deadline,
     shards::Shard,
 };
 use sojourn_consensus::shard::{WriteBatch, WriteError};

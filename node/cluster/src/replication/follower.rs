@@ -247,7 +247,7 @@ impl Follower {
 
     /// The source's leader, or else a node that may know it.
     fn source_node(&mut self) -> Result<NodeId, Ended> {
-        let named = self.leader.take().filter(|leader| !self.directory.silent_nodes.is_silent(*leader));
+        let named = self.leader.take().filter(|leader| !self.directory.health.is_avoided(*leader));
         let known = || {
             let location = self.directory.location(self.source.region)?;
             let theirs = location.slots.iter().find(|(_, shard)| *shard == self.source.shard);
@@ -384,7 +384,7 @@ impl Follower {
         let mut comparing = interval_at(begin_comparing, pause);
         comparing.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut asking, mut digests, mut suspects) = (FuturesUnordered::new(), None::<Digests>, BTreeSet::new());
-        let mut frozen = std::pin::pin!(self.directory.silent_nodes.until_silent(node));
+        let mut frozen = std::pin::pin!(self.directory.health.until_avoided(node));
         loop {
             if let Some(Digests { homes, slots, .. }) =
                 digests.take_if(|of| taking.is_empty() && of.index <= told.index)

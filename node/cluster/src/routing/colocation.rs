@@ -3,16 +3,13 @@
 //! They move to the client's region if it has one of them, so data follows its user. A key that is being written cannot move, so the
 //! others move to it: a shared index stays where it is.
 
-use super::{ARRIVE_TIMEOUT, Deadline, ForwardScope, SessionRouter, not_proposed, waits::WaitReason};
+use super::{Deadline, ForwardScope, SessionRouter, not_proposed, waits::WaitReason};
 use crate::{backend::only, shards::Shard};
 use futures::future::try_join_all;
 use sojourn_consensus::shard::WriteError;
-use sojourn_core::{Command, Key, Life, Op, Outcome, Refusal, RegionId, Version, request_routing::Primaries};
+use sojourn_core::{Command, Key, Life, Op, Outcome, Refusal, RegionId, Version, request_routing::Primaries, timing};
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
-
-/// For how long moves are begun. They take some round trips, which have to fit into the request's timeout.
-const COLOCATE_WITHIN: Duration = Duration::from_millis(2_500);
+use tokio::time::sleep;
 
 /// The pause before keys that are in use are tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -39,7 +36,7 @@ impl SessionRouter {
         command: &mut Command,
         mut primaries: Primaries,
     ) -> Result<Result<RegionId, Refusal>, WriteError> {
-        let (began, residency, namespace) = (Instant::now(), held.group.machine().residency(), command.key.namespace());
+        let (residency, namespace) = (held.group.machine().residency(), command.key.namespace());
         // Regions that each pull the keys to themselves would swap them for ever, so rivals agree on the lowest number.
         let is_taken = |(key, at): (&Key, &RegionId)| {
             *at != self.here
@@ -49,11 +46,12 @@ impl SessionRouter {
         let mut to = own.or(primaries.values().min()).copied().unwrap_or(self.here);
         // The region of a session that cannot leave its area.
         let mut pinned = None;
+        let (last_start, mut is_first) = (Deadline::of_attempt().before(timing::MOVE), true);
         loop {
             let away =
                 Vec::from_iter(primaries.iter().filter(|(_, at)| **at != to).map(|(key, at)| (key.clone(), *at)));
             let Some((_, region)) = away.first() else { return Ok(Ok(to)) };
-            if began.elapsed() >= self.scale(COLOCATE_WITHIN) {
+            if !std::mem::take(&mut is_first) && self.has_passed(last_start) {
                 return Ok(Err(Refusal::InUse { region: *region }));
             }
             self.waits.count(WaitReason::Move);
@@ -134,9 +132,9 @@ impl SessionRouter {
         version: Option<Version>,
     ) -> Result<Moved, WriteError> {
         if to == self.here {
-            self.wait_locally(held, key, ARRIVE_TIMEOUT / 2).await;
+            self.wait_locally(held, key, timing::HICCUP).await;
         }
-        let region = self.wait_for_arrival(held, to, key, Deadline::after(ARRIVE_TIMEOUT)).await?;
+        let region = self.wait_for_arrival(held, to, key, Deadline::of_attempt()).await?;
         // The local replica may still show the old primary.
         held.updated_staleness()
             .filter(|_| region != self.here)

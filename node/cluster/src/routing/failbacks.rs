@@ -7,12 +7,9 @@
 use super::SessionRouter;
 use crate::shards::Shard;
 use sojourn_consensus::shard::WriteBatch;
-use sojourn_core::{Bug, RegionId, control::Phase};
+use sojourn_core::{Bug, RegionId, control::Phase, timing::ATTEMPT};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
-
-/// How long a request waits: a little less than it may take.
-const WAIT_MAX: Duration = Duration::from_secs(4);
 
 /// How long after the agreement it may take until all shards and regions act by it.
 const TAIL: Duration = Duration::from_secs(3);
@@ -36,7 +33,7 @@ impl SessionRouter {
             let home = world.as_ref().and_then(|world| world.regions.get(&home));
             home.is_some_and(|home| matches!(home.phase, Phase::Returning(_))) && !self.plants.has(Bug::FailbacksRefuse)
         };
-        let waits = began.elapsed() < WAIT_MAX && (self.is_failing_back() || is_returning());
+        let waits = began.elapsed() < ATTEMPT && (self.is_failing_back() || is_returning());
         if waits {
             sleep(PAUSE).await;
         }

@@ -28,9 +28,6 @@ use std::{
 };
 use tokio::time::sleep;
 
-/// How long a write tries to reserve its keys: long enough to outlast the lease of an unreachable region.
-const RESERVE_TIMEOUT: Duration = Duration::from_millis(3_500);
-
 /// The pause after a round that failed.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
@@ -233,7 +230,7 @@ async fn clear_and_write(
     router.waits.count(WaitReason::Reservation);
     let waiting = Waiting(&router.shard_leases(held).table, obstacles.iter().map(|(key, _)| key.clone()).collect());
     waiting.1.iter().for_each(|key| waiting.0.lock().set_waiting(key, true));
-    let (deadline, mut found) = (Deadline::after(RESERVE_TIMEOUT), BTreeMap::new());
+    let (deadline, mut found) = (Deadline::of_attempt(), BTreeMap::new());
     let primary_of = |command: &Command, found: &BTreeMap<Key, RegionId>| {
         command.keys().into_iter().find_map(|key| found.get(key).copied())
     };

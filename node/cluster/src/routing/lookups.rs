@@ -1,6 +1,6 @@
 //! Finds the primary of a key that is unknown here, and decides when it counts as missing. `rounds` collects the answers.
 
-use super::{ARRIVE_TIMEOUT, Deadline, LeaderView, SessionRouter, not_proposed, view::is_partial, waits::WaitReason};
+use super::{Deadline, LeaderView, SessionRouter, not_proposed, view::is_partial, waits::WaitReason};
 use crate::{
     backend::{
         Unavailable,
@@ -132,7 +132,7 @@ impl SessionRouter {
         if let (None, Some(home)) = (silent, sent_to) {
             // A region knows the session but does not order it: the session is moving to a region that has not
             // received it yet.
-            let region = self.wait_for_arrival(held, home, key, Deadline::after(ARRIVE_TIMEOUT)).await?;
+            let region = self.wait_for_arrival(held, home, key, Deadline::of_attempt()).await?;
             if region == self.here {
                 return at(region, Answer::Elsewhere(region));
             }
@@ -193,7 +193,7 @@ pub(super) fn token_of(answer: &Answer) -> Option<Token> {
     }
 }
 
-/// Runs all to their end, even after one has failed: another may be the probe that finds a region reachable again.
+/// Runs all to their end, even after one has failed.
 pub(crate) async fn concurrently<F: Future>(futures: Vec<F>) -> Vec<F::Output> {
     stream::iter(futures).buffer_unordered(CONCURRENT_MAX).collect().await
 }

@@ -6,7 +6,6 @@
 
 mod colocation;
 mod confirmations;
-mod deadline;
 mod extensions;
 mod failbacks;
 pub(crate) mod follow_user;
@@ -28,12 +27,12 @@ pub mod waits;
 pub(crate) mod writes;
 
 pub use crate::rpc::region_client::Asked;
-pub(crate) use deadline::Deadline;
 pub use remote_regions::RemoteRegions;
 pub(crate) use view::LeaderView;
 
 use crate::{
     backend::{Results, Unavailable, moving::migration},
+    rpc::Deadline,
     shards::{
         Shard,
         staleness::{LOST_AFTER, Staleness},
@@ -60,17 +59,11 @@ use sojourn_proto::wire::WrittenFormat;
 use sojourn_storage::env::{Env, PlantedBugs, SlewedClock, WatchReceiver};
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Weak, atomic::AtomicBool},
+    sync::{Arc, Weak},
     time::Duration,
 };
 use tokio::{sync::Semaphore, time::Instant};
 use waits::WaitCounts;
-
-/// How long a request waits for a session that is moving to another home region.
-const ARRIVE_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// For how long a request follows a key that keeps moving: a little less than its client waits.
-const REQUEST_DEADLINE: Duration = Duration::from_secs(4);
 
 /// The format since which keys move because a request needs that.
 const KEYS_MOVE_SINCE: u8 = 12;
@@ -124,8 +117,6 @@ pub struct SessionRouter {
     pub(crate) leases: Arc<Leases>,
     /// When the grantors of those leases have answered.
     pub(crate) contact: Mutex<MajorityContact>,
-    /// Whether no shard has answered this node for longer than an election. Probed under automatic failover only.
-    pub(crate) is_quorum_lost: AtomicBool,
     pub(crate) env: Env,
     pub(crate) clock: Arc<SlewedClock>,
     /// Sessions that moved to another home region and were seen there.
@@ -152,6 +143,15 @@ impl SessionRouter {
             }
             place => place,
         }
+    }
+
+    /// A limit of [`sojourn_core::timing`], lengthened while links are slow.
+    pub(crate) fn scale(&self, limit: Duration) -> Duration {
+        self.regions.client().map_or(limit, |client| client.directory.health.scale(limit))
+    }
+
+    fn has_passed(&self, deadline: Deadline) -> bool {
+        deadline.left(|limit| self.scale(limit)).is_zero()
     }
 
     /// Whether this node reaches enough regions to hold a lease.

@@ -1,8 +1,6 @@
 //! Executes the planner's steps for reads.
 
-use super::{
-    Deadline, LeaderView, REQUEST_DEADLINE, key_leases::take_lease, lookups::token_of, not_proposed, waits::WaitReason,
-};
+use super::{Deadline, LeaderView, key_leases::take_lease, lookups::token_of, not_proposed, waits::WaitReason};
 use crate::{backend::Unavailable, shards::staleness::Staleness};
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{
@@ -94,7 +92,7 @@ type Progress = std::ops::ControlFlow<Answer, ReadStep>;
 
 impl Read<'_> {
     async fn run(self, query: &Query, mut step: ReadStep) -> Result<AnswerSource, WriteError> {
-        let (LeaderView { router, held, .. }, deadline) = (self.view, Deadline::after(REQUEST_DEADLINE));
+        let (LeaderView { router, held, .. }, deadline) = (self.view, Deadline::of_attempt());
         loop {
             if !step.is_local() {
                 router.reconcile_keys(held, &[self.key]).await?;

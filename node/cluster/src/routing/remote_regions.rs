@@ -72,13 +72,10 @@ pub trait RemoteRegions: Send + Sync + 'static {
         None
     }
 
-    /// For how long no node of a region has answered, although it was asked.
+    /// For how long no node of a region has answered a probe. Zero until that is unusual.
     fn unanswered_for(&self, _region: RegionId) -> Duration {
         Duration::ZERO
     }
-
-    /// Notes that a request has stopped waiting for a region.
-    fn note_unanswered(&self, _region: RegionId) {}
 
     /// All other regions.
     fn regions(&self) -> Vec<RegionId>;
@@ -134,11 +131,7 @@ impl RemoteRegions for RegionClient {
     }
 
     fn unanswered_for(&self, region: RegionId) -> Duration {
-        self.directory.unanswered_for(region)
-    }
-
-    fn note_unanswered(&self, region: RegionId) {
-        self.directory.note_asked(region, false);
+        self.directory.health.unanswered_for(region)
     }
 
     fn regions(&self) -> Vec<RegionId> {

@@ -5,7 +5,7 @@
 //! key, not even a replica, it is missing whoever is primary for what. So a failover does not delay new logins.
 
 use super::{SessionRouter, key_leases::take_lease, lookups::Searched, view::is_partial};
-use crate::{backend::Unavailable, shards::Shard};
+use crate::{backend::Unavailable, health::RegionHealth, shards::Shard};
 use futures::{
     future::FutureExt,
     stream::{FuturesUnordered, StreamExt},
@@ -119,11 +119,7 @@ impl SessionRouter {
                 round.asked.iter().copied().filter(|region| self.may_leave_out(held, key, &round, *region)),
             );
             if round.asked.iter().all(|region| round.answers.contains_key(region) || left_out.contains(region)) {
-                for region in left_out {
-                    if round.answers.remove(&region).is_none() {
-                        self.regions.note_unanswered(region);
-                    }
-                }
+                round.answers.retain(|region, _| !left_out.contains(region));
                 return round;
             }
             let Ok(Some((region, answer))) = timeout(CHECK_EVERY, pending.next()).await else { continue };
@@ -151,7 +147,7 @@ impl SessionRouter {
             Some(answer) => matches!(answer, Err(Unavailable::HomeAway { .. })),
             // The last node of a region without a quorum answers other calls, but no lookup.
             None if is_failed_over && has_majority && is_silent() => true,
-            None => round.began.elapsed() >= SILENT_AFTER || !self.regions.unanswered_for(region).is_zero(),
+            None => round.began.elapsed() >= SILENT_AFTER || !self.is_up(region),
         };
         if !is_unreachable {
             return false;
@@ -168,6 +164,10 @@ impl SessionRouter {
         }
         let has_majority = has_majority && world.is_leased(self.here);
         has_majority && is_silent() && !round.has_seen && !is_partial(held, key) && self.may_miss(key, region)
+    }
+
+    fn is_up(&self, region: RegionId) -> bool {
+        self.regions.client().is_none_or(|client| client.directory.health.region(region) == RegionHealth::Up)
     }
 
     /// Ends a round in which no region had the key.

@@ -1,8 +1,7 @@
 //! Executes the planner's steps for writes.
 
 use super::{
-    Deadline, LeaderView, REQUEST_DEADLINE, SessionRouter, colocation::Moved, forwarding::forward, local_writes,
-    lookups::look_up,
+    Deadline, LeaderView, SessionRouter, colocation::Moved, forwarding::forward, local_writes, lookups::look_up,
 };
 use crate::{rpc::request_age::RequestAge, shards::Shard};
 use sojourn_consensus::shard::{WriteBatch, WriteError};
@@ -39,7 +38,7 @@ impl<'a> Writes<'a> {
         commands: Vec<Command>,
     ) -> Self {
         let (outcomes, findings) = (vec![None; commands.len()], Findings::default());
-        let (began, deadline) = (Instant::now(), Deadline::after(REQUEST_DEADLINE));
+        let (began, deadline) = (Instant::now(), Deadline::of_attempt());
         Self { router, held, age, began, deadline, commands, outcomes, next: 0, findings }
     }
 

@@ -5,9 +5,11 @@ use super::{
     messages::join::{JoinAnswer, JoinQuestion, RegionLocation},
     new_leaders::NewLeaders,
     remote,
-    silent_nodes::SilentNodes,
 };
-use crate::geo::home_choice::{Region, Regions};
+use crate::{
+    geo::home_choice::{Region, Regions},
+    health::{Health, Problem},
+};
 use bytes::Bytes;
 use futures::{
     future::FutureExt,
@@ -27,7 +29,7 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 /// How long a node may take to answer before the next one is asked too. While a lost machine is waited for, requests still go to it
 /// as the leader of its shards.
@@ -49,16 +51,11 @@ pub struct RegionDirectory {
     /// Those, and the regions that only the cluster metadata has.
     neighbours: Mutex<BTreeMap<RegionId, Neighbour>>,
     roster: Arc<RemoteRoster>,
-    pub(crate) silent_nodes: Arc<SilentNodes>,
+    pub(crate) health: Health,
     pub(crate) new_leaders: NewLeaders,
-    round_trip: Mutex<Duration>,
     known: Mutex<BTreeMap<RegionId, Arc<RegionLocation>>>,
     /// All regions in the form that the choice of a home region needs.
     regions: Mutex<Arc<[Region]>>,
-    /// When each region last answered, by this node's boot clock.
-    heard: Mutex<BTreeMap<RegionId, Duration>>,
-    /// Since when each region has answered none of this node's questions and calls.
-    unanswered: Mutex<BTreeMap<RegionId, Instant>>,
     /// The latest state of the control group that this node knows.
     agreed: Mutex<Option<Arc<ControlState>>>,
     /// What was wrong with a region's latest answer, kept so that it is logged only once.
@@ -68,19 +65,16 @@ pub struct RegionDirectory {
 impl RegionDirectory {
     pub(crate) fn new(own: Region, neighbours: BTreeMap<RegionId, Neighbour>, roster: Arc<RemoteRoster>) -> Self {
         let regions = Mutex::new(regions(&own, &neighbours, &BTreeMap::new(), None));
-        let (known, heard, unanswered, agreed, complaints, silent_nodes) = Default::default();
+        let (known, agreed, complaints) = Default::default();
         Self {
             own,
             configured: neighbours.clone(),
             neighbours: neighbours.into(),
+            health: Health::new(roster.clone()),
             roster,
-            silent_nodes,
             new_leaders: NewLeaders::default(),
-            round_trip: Mutex::default(),
             known,
             regions,
-            heard,
-            unanswered,
             agreed,
             complaints,
         }
@@ -90,7 +84,9 @@ impl RegionDirectory {
         handlers.on(remote::NEW_LEADER, self, |directory, shard, reply| {
             directory.new_leaders.note(Source { region: reply.region(), shard }, reply.from)
         });
-        handlers.on(remote::DISK_STALLED, self, |directory, (), reply| directory.silent_nodes.note_stalled(reply.from));
+        for (notice, problem) in [(remote::DISK_STALLED, Problem::DiskStalled), (remote::ISOLATED, Problem::Isolated)] {
+            handlers.on(notice, self, move |directory, (), reply| directory.health.note_problem(reply.from, problem));
+        }
     }
 
     /// The other regions that requests have to consider: not those that were removed, or are only admitted.
@@ -134,46 +130,6 @@ impl RegionDirectory {
         self.known.lock().get(&region).cloned()
     }
 
-    /// When a region last answered, by this node's boot clock.
-    pub(crate) fn heard(&self, region: RegionId) -> Option<Duration> {
-        self.heard.lock().get(&region).copied()
-    }
-
-    /// Notes that a region has said where its nodes are, at this time of the boot clock.
-    pub(crate) fn note_heard(&self, region: RegionId, now: Duration) {
-        self.heard.lock().insert(region, now);
-        self.note_asked(region, true);
-    }
-
-    /// Notes whether any node of a region has answered a question or a call.
-    pub(crate) fn note_asked(&self, region: RegionId, has_answered: bool) {
-        let mut unanswered = self.unanswered.lock();
-        if has_answered {
-            unanswered.remove(&region);
-        } else {
-            unanswered.entry(region).or_insert_with(Instant::now);
-        }
-    }
-
-    /// For how long this node has asked a region in vain. A time in which it did not ask says nothing about that region.
-    pub(crate) fn unanswered_for(&self, region: RegionId) -> Duration {
-        self.unanswered.lock().get(&region).map_or(Duration::ZERO, Instant::elapsed)
-    }
-
-    /// The usual round trip to the farthest region.
-    pub(crate) fn round_trip(&self) -> Duration {
-        *self.round_trip.lock()
-    }
-
-    /// See [`SlowLinks`](sojourn_consensus::peers::SlowLinks).
-    pub(crate) fn scale(&self, timeout: Duration) -> Duration {
-        self.roster.slow_links.scale(timeout)
-    }
-
-    pub(crate) fn note_round_trip(&self, round_trip: Duration) {
-        *self.round_trip.lock() = round_trip;
-    }
-
     /// The number of the node that votes for a region in the control group, if the region has named one.
     pub(crate) fn voter(&self, region: RegionId) -> Option<NodeId> {
         Some(RemoteRoster::number(region, self.location(region)?.voter?))
@@ -184,14 +140,14 @@ impl RegionDirectory {
         self.contacts().into_iter().filter_map(|region| self.voter(region)).collect()
     }
 
-    /// The numbers of a region's nodes. The leader of the shard that holds `slot` comes first, and silent nodes last.
+    /// The numbers of a region's nodes. The leader of the shard that holds `slot` comes first, and unhealthy nodes last.
     pub(crate) fn nodes_for(&self, region: RegionId, slot: Slot) -> Vec<NodeId> {
         let Some(known) = self.location(region) else { return Vec::new() };
         let leader = known.shard(slot).and_then(|shard| known.leaders.get(&shard)).copied();
         let others = known.nodes.keys().copied().filter(|node| Some(*node) != leader);
         let mut nodes = Vec::from_iter(leader.into_iter().chain(others).map(|node| RemoteRoster::number(region, node)));
         let announced = known.shard(slot).and_then(|shard| self.new_leaders.recent(Source { region, shard }));
-        nodes.sort_by_cached_key(|node| (self.silent_nodes.is_silent(*node), Some(*node) != announced));
+        nodes.sort_by_cached_key(|node| (self.health.is_avoided(*node), Some(*node) != announced));
         nodes
     }
 
@@ -201,7 +157,7 @@ impl RegionDirectory {
         let Some(neighbour) = self.neighbour(region) else { return false };
         let known = self.location(region);
         let mut nodes = Vec::from_iter(known.iter().flat_map(|known| &known.nodes));
-        nodes.sort_by_cached_key(|(node, _)| self.silent_nodes.is_silent(RemoteRoster::number(region, **node)));
+        nodes.sort_by_cached_key(|(node, _)| self.health.is_avoided(RemoteRoster::number(region, **node)));
         let nodes = nodes.into_iter().map(|(_, address)| address);
         let mut addresses = Vec::from_iter(nodes.chain(&neighbour.entrances)).into_iter();
         let question = Bytes::from(encode(&JoinQuestion::Whereabouts));
@@ -274,6 +230,7 @@ impl RegionDirectory {
 
     fn learn(&self, region: RegionId, location: RegionLocation) {
         self.roster.learn(region, &location.nodes);
+        self.health.set_nodes(region, location.nodes.keys().map(|node| RemoteRoster::number(region, *node)).collect());
         self.complaints.lock().remove(&region);
         let mut known = self.known.lock();
         let earlier = known.get(&region);
@@ -307,6 +264,7 @@ impl RegionDirectory {
                 .or_insert_with(|| Neighbour { name: name.clone(), entrances: entrances.iter().cloned().collect() });
         }
         self.roster.set_names(neighbours.iter().map(|(id, neighbour)| (*id, neighbour.name.clone())).collect());
+        self.health.set_lease(world.failover.lease_ms);
         *self.agreed.lock() = Some(world);
         *self.neighbours.lock() = neighbours;
         self.note(&known);

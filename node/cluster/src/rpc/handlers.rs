@@ -1,6 +1,6 @@
 //! Dispatches calls to the components that answer them.
 
-use super::{Call, encoding::Encoding};
+use super::{Call, Deadline, encoding::Encoding};
 use bytes::Bytes;
 use sojourn_consensus::peers::{RemoteRoster, Reply};
 use sojourn_core::{NodeId, RegionId};
@@ -34,9 +34,14 @@ impl Handlers {
         handler: impl Fn(&S, Q::Value, Responder<A>) + Send + Sync + 'static,
     ) {
         let state = state.clone();
-        let decoding = move |from, version, body, raw: Reply| match Q::decode(version, body) {
-            Ok(request) => handler(&state, request, Responder { from, version, raw, encoding: PhantomData }),
-            Err(error) => raw.refuse(&error.to_string()),
+        let decoding = move |from, version, mut body, raw: Reply| {
+            let deadline = call.has_deadline(version).then(|| Deadline::take(&mut body)).flatten();
+            match Q::decode(version, body) {
+                Ok(request) => {
+                    handler(&state, request, Responder { from, version, deadline, raw, encoding: PhantomData })
+                }
+                Err(error) => raw.refuse(&error.to_string()),
+            }
         };
         let earlier = self.calls.insert(call.number, Box::new(decoding));
         assert!(earlier.is_none(), "call {} has two handlers", call.number);
@@ -80,6 +85,7 @@ pub(crate) struct Responder<A> {
     pub from: NodeId,
     /// The data format of the call.
     pub version: u8,
+    deadline: Option<Deadline>,
     pub raw: Reply,
     encoding: PhantomData<fn(A)>,
 }
@@ -88,6 +94,11 @@ impl<A: Encoding> Responder<A> {
     /// The region from which a remote call came.
     pub fn region(&self) -> RegionId {
         RemoteRoster::region_of(self.from).expect("the server refuses remote calls from nodes without a region")
+    }
+
+    /// That of the caller's attempt. Before format 14, it counts from now.
+    pub fn deadline(&self) -> Deadline {
+        self.deadline.unwrap_or_else(Deadline::of_attempt)
     }
 
     pub fn send(self, response: &A::Value) {

@@ -27,10 +27,10 @@ use sojourn_core::{
 };
 
 /// Writes to a shard that the called node leads.
-pub const WRITE: Call<ShardWrites, FromLeader<Vec<Outcome>>> = Call::new(10);
+pub const WRITE: Call<ShardWrites, FromLeader<Vec<Outcome>>> = Call::new(10).timed();
 
 /// Reads from a shard that the called node leads.
-pub const READ: Call<ShardReads, FromLeader<Vec<Answer>>> = Call::new(11);
+pub const READ: Call<ShardReads, FromLeader<Vec<Answer>>> = Call::new(11).timed();
 
 /// A message for subscribers.
 pub const PUBLISH: Call<Plain<Published>> = Call::new(12).untagged();
@@ -51,7 +51,7 @@ pub const IS_OUT: Call<Plain<GroupName>, Unversioned<FromLeader<bool>>> = Call::
 pub const LEADER: Call<Plain<ShardId>, Plain<Option<(u64, NodeId)>>> = Call::new(17).untagged();
 
 /// As [`WRITE`], for writes that must not be forwarded to another region.
-pub const WRITE_AT_HOME: Call<ShardWrites, FromLeader<Vec<Outcome>>> = Call::new(18);
+pub const WRITE_AT_HOME: Call<ShardWrites, FromLeader<Vec<Outcome>>> = Call::new(18).timed();
 
 /// A request to the control group.
 pub const CONTROL: Call<Versioned<control::Question>, Versioned<control::Answer>> = Call::new(19);
@@ -100,7 +100,7 @@ pub const TURN_ENDS: Call<Plain<u64>> = Call::new(32).untagged();
 pub const ERASE: Call<Plain<Erasure>> = Call::new(33).untagged();
 
 /// As [`WRITE_AT_HOME`], for writes that another region has sent.
-pub const WRITE_FOR: Call<ForRegion<ShardWrites>, FromLeader<Vec<Outcome>>> = Call::new(34).since(12);
+pub const WRITE_FOR: Call<ForRegion<ShardWrites>, FromLeader<Vec<Outcome>>> = Call::new(34).timed().since(12);
 
 /// How many subscribers a node has on each channel.
 pub const SUBSCRIBERS: Call<Plain<Channels>, Plain<Vec<u64>>> = Call::new(35).untagged();
@@ -112,7 +112,7 @@ pub const REBUILD_MARK: Call<Plain<(GroupName, NodeId)>, Plain<RebuildMark>> = C
 pub const MEMORY_FULL: Call<Empty> = Call::new(37).untagged();
 
 /// As [`WRITE`], but commands that would wait for another region are refused as deferred.
-pub const WRITE_IMMEDIATE: Call<ShardWrites, FromLeader<Vec<Outcome>>> = Call::new(38).since(13);
+pub const WRITE_IMMEDIATE: Call<ShardWrites, FromLeader<Vec<Outcome>>> = Call::new(38).timed().since(13);
 
 /// As [`READ`], without the answers that would delay the others: see `propose/immediate.rs`.
 pub const READ_IMMEDIATE: Call<ShardReads, FromLeader<Vec<Option<Answer>>>> = Call::new(39).since(13);

@@ -1,8 +1,8 @@
 //! Typed calls between nodes. A [`Call`] is declared once, in [`local`] or [`remote`]. `Peers` sends it, and the component that
 //! answers it registers a function with `Handlers`. Raft's own calls, and relaying through a third region, are in `sojourn_consensus`.
 
-mod circuit_breaker;
 pub mod compression;
+mod deadline;
 pub mod directory;
 pub mod encoding;
 pub mod forwarding;
@@ -14,10 +14,10 @@ mod peers;
 pub(crate) mod region_client;
 pub mod remote;
 pub(crate) mod request_age;
-pub(crate) mod silent_nodes;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use deadline::Deadline;
 pub(crate) use handlers::{Handlers, Responder, STARTING, UNKNOWN_CALL};
 pub(crate) use peers::{Peers, RpcError, time_to_write};
 
@@ -33,13 +33,21 @@ pub struct Call<Q, A = encoding::Empty> {
     pub first_format: u8,
     lane: Lane,
     is_tagged: bool,
+    is_timed: bool,
     encodings: PhantomData<fn(Q) -> A>,
 }
 
 impl<Q, A> Call<Q, A> {
     /// A call on the fast lane that is sent in every format. Builds that do not know it refuse it.
     const fn new(number: u8) -> Self {
-        Self { number, first_format: FORMAT_VERSION_MIN, lane: Lane::Fast, is_tagged: true, encodings: PhantomData }
+        Self {
+            number,
+            first_format: FORMAT_VERSION_MIN,
+            lane: Lane::Fast,
+            is_tagged: true,
+            is_timed: false,
+            encodings: PhantomData,
+        }
     }
 
     const fn since(self, first_format: u8) -> Self {
@@ -48,6 +56,15 @@ impl<Q, A> Call<Q, A> {
 
     const fn bulk(self) -> Self {
         Self { lane: Lane::Bulk, ..self }
+    }
+
+    /// It is part of a client's request, and begins with its [`Deadline`].
+    const fn timed(self) -> Self {
+        Self { is_timed: true, ..self }
+    }
+
+    fn has_deadline(&self, version: u8) -> bool {
+        self.is_timed && version >= deadline::SENT_SINCE
     }
 
     /// The sender does not state its format, and large messages are not split into pages.

@@ -1,6 +1,6 @@
 //! Sends typed calls.
 
-use super::{Call, encoding::Encoding};
+use super::{Call, Deadline, encoding::Encoding};
 use futures::future::{Either, FutureExt, ready};
 use sojourn_consensus::{
     peers::{CallError, Rpc},
@@ -79,7 +79,9 @@ impl Peers {
         body: &[u8],
         timeout: T,
     ) -> impl Future<Output = Result<A::Value, RpcError>> + Send + use<Q, A, T> {
-        let response = self.transport(version, call).call_within(to, call.lane, call.number, &[body], timeout);
+        let deadline = call.has_deadline(version).then(|| Deadline::of_attempt().encode());
+        let parts = [deadline.as_ref().map_or(&[][..], |deadline| deadline.as_flattened()), body];
+        let response = self.transport(version, call).call_within(to, call.lane, call.number, &parts, timeout);
         response.map(move |bytes| A::decode(version, bytes?).map_err(RpcError::Decode))
     }
 

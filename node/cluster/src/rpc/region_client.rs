@@ -1,32 +1,23 @@
 //! Calls another region. Any node there can answer; the leader of the shard is asked first, since it answers fastest.
 
 use super::{
-    Call, Peers, RpcError, circuit_breaker::CircuitBreaker, directory::RegionDirectory, encoding::Encoding, remote,
-    request_age::RequestAge, time_to_write,
+    Call, Deadline, Peers, RpcError, directory::RegionDirectory, encoding::Encoding, remote, request_age::RequestAge,
+    time_to_write,
 };
-use crate::backend::{REQUEST_TIMEOUT, Unavailable, region_name};
+use crate::backend::{Unavailable, region_name};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use sojourn_consensus::peers::CallError;
-use sojourn_core::{RegionId, Slot};
+use sojourn_core::{
+    RegionId, Slot,
+    timing::{ATTEMPT, CALL, HICCUP},
+};
 use sojourn_storage::env::Env;
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 
 /// The delay that callers are advised to wait when a region does not answer.
 const RETRY_AFTER_MS: u64 = 1_000;
-
-/// How long one node of another region may take before the next one is asked.
-const TRY_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// How long all of them may take together: short enough that the caller gets this error before its own request times
-/// out.
-const ASK_TIMEOUT: Duration = Duration::from_secs(4);
-const _: () = assert!(ASK_TIMEOUT.as_millis() < REQUEST_TIMEOUT.as_millis());
-
-/// For how long a request goes on when no node can be reached. All connections of a link may break at once, and a node that
-/// has just started has none yet.
-const REOPENED_WITHIN: Duration = Duration::from_secs(1);
 
 /// The pause before all nodes are asked again.
 const ROUND_PAUSE: Duration = Duration::from_millis(50);
@@ -39,16 +30,15 @@ pub type Asked<T> = BoxFuture<'static, Result<T, Unavailable>>;
 pub struct RegionClient {
     pub(crate) peers: Peers,
     pub(crate) directory: Arc<RegionDirectory>,
-    breaker: Arc<CircuitBreaker>,
     env: Env,
 }
 
 impl RegionClient {
     pub(crate) fn new(peers: Peers, directory: Arc<RegionDirectory>, env: Env) -> Self {
-        Self { peers, directory, breaker: Arc::default(), env }
+        Self { peers, directory, env }
     }
 
-    /// Calls any node of a region, even while its circuit breaker is open.
+    /// Calls any node of a region, even one that has long been silent.
     pub(crate) fn call<Q: Encoding, A: Encoding>(
         &self,
         call: Call<Q, A>,
@@ -62,7 +52,7 @@ impl RegionClient {
         })
     }
 
-    /// Calls the leader for a slot first, and fails at once while the region's circuit breaker is open.
+    /// Calls the leader for a slot first, and fails at once if the region has been silent for a whole attempt.
     pub(crate) fn call_guarded<Q: Encoding, A: Encoding>(
         &self,
         call: Call<Q, A>,
@@ -72,14 +62,15 @@ impl RegionClient {
         let client = self.clone();
         async move {
             let (version, body) = client.encode::<Q>(&request)?;
-            if !client.breaker.admit(at.0, Instant::now()) {
+            let health = &client.directory.health;
+            if health.unanswered_for(at.0) >= health.scale(ATTEMPT) {
                 return Err(client.away(at.0));
             }
             client.ask(at, (call, version, &body)).await
         }
     }
 
-    /// Asks the migration executor of any node. A slow old store must not open the circuit breaker.
+    /// Asks the migration executor of any node. The old store has a timeout of its own.
     pub(crate) async fn ask_mover(
         &self,
         region: RegionId,
@@ -102,33 +93,33 @@ impl RegionClient {
     }
 
     /// Asks the nodes of a region one after the other, the leader for the slot first, until one answers or
-    /// [`ASK_TIMEOUT`] has passed.
+    /// the attempt's deadline has passed.
     async fn ask<Q, A: Encoding>(
         &self,
         (region, slot): (RegionId, Slot),
         (call, version, body): (Call<Q, A>, u8, &[u8]),
     ) -> Result<A::Value, Unavailable> {
         let (began, age) = (Instant::now(), RequestAge::new(&self.env));
-        let mut has_answered = false;
+        let (health, deadline) = (&self.directory.health, Deadline::of_attempt());
+        let (mut has_answered, mut is_first) = (false, true);
         'rounds: loop {
             for node in self.directory.nodes_for(region, slot) {
-                let (used, scale) = (began.elapsed(), |timeout| self.directory.scale(timeout));
-                let left = || scale(ASK_TIMEOUT).saturating_sub(used).min(scale(TRY_TIMEOUT));
+                // The attempt may have spent its time on other keys.
+                let (is_retry, sent) = (!std::mem::take(&mut is_first), Instant::now());
+                let left =
+                    || if is_retry { deadline.left_at(sent, |limit| health.scale(limit)) } else { Duration::MAX };
                 if left().is_zero() || !age.may_be_sent() {
                     break 'rounds;
                 }
+                let timeout = || left().min(health.scale(CALL));
                 let writing = time_to_write(body.len());
                 let answer = tokio::select! {
                     biased;
-                    answer = self.peers.send(version, call, node, body, || left() + writing) => answer,
-                    () = self.directory.silent_nodes.until_silent(node), if writing.is_zero() => continue,
+                    answer = self.peers.send(version, call, node, body, || timeout() + writing) => answer,
+                    () = health.until_avoided(node), if writing.is_zero() => continue,
                 };
                 // A node of an earlier build refuses what it does not know, which is an answer, too.
-                if matches!(answer, Ok(_) | Err(RpcError::Decode(_) | RpcError::Call(CallError::Refused(_)))) {
-                    has_answered = true;
-                    self.breaker.record_success(region, Instant::now());
-                    self.directory.note_asked(region, true);
-                }
+                has_answered |= matches!(answer, Err(RpcError::Decode(_) | RpcError::Call(CallError::Refused(_))));
                 match answer {
                     Ok(value) => return Ok(value),
                     Err(RpcError::Decode(error)) => {
@@ -139,13 +130,12 @@ impl RegionClient {
                     }
                 }
             }
-            if has_answered || began.elapsed() >= REOPENED_WITHIN || self.breaker.is_open(region) {
+            // All connections of a link may break at once, and a node that has just started has none yet.
+            if has_answered || began.elapsed().max(health.unanswered_for(region)) >= HICCUP {
                 break;
             }
             sleep(ROUND_PAUSE).await;
         }
-        self.breaker.record_failure(region, began, Instant::now());
-        self.directory.note_asked(region, false);
         Err(self.away(region))
     }
 

@@ -41,10 +41,10 @@ pub const BATCH: Call<Numbered<Raw>> = Call::new(33).bulk().untagged();
 pub const OVER: Call<Checked<u64>> = Call::new(34).bulk().untagged();
 
 /// Writes sessions for which the called region is the primary.
-pub const WRITE: Call<Versioned<Vec<Command>>, Versioned<Vec<WireResult<Outcome>>>> = Call::new(35);
+pub const WRITE: Call<Versioned<Vec<Command>>, Versioned<Vec<WireResult<Outcome>>>> = Call::new(35).timed();
 
 /// Reads such a session.
-pub const READ: Call<Checked<(Key, Projection)>, Fallible<Answer>> = Call::new(36);
+pub const READ: Call<Checked<(Key, Projection)>, Fallible<Answer>> = Call::new(36).timed();
 
 /// Runs an operation on all shards of the called region.
 pub const BULK: Call<Versioned<BulkOperation>, Fallible<BulkOutcome>> = Call::new(37);
@@ -96,7 +96,7 @@ pub const BATCH_AT: Call<Numbered<Numbered<Raw>>> = Call::new(55).since(8).bulk(
 pub const LOCATION: Call<Checked<RegionId>, Plain<Option<RegionLocation>>> = Call::new(56).untagged();
 
 /// As [`READ`], with a request for a key lease.
-pub const LEASE: Call<Checked<((Key, Projection), Intent)>, Fallible<Answer>> = Call::new(57).since(12);
+pub const LEASE: Call<Checked<((Key, Projection), Intent)>, Fallible<Answer>> = Call::new(57).timed().since(12);
 
 /// Has a region give up its lease on a key, or all its leases.
 pub const RECALL: Call<Checked<Option<Key>>, Fallible<bool>> = Call::new(58).since(12);
@@ -108,16 +108,20 @@ pub const MOVER: Call<Raw, Raw> = Call::new(59).since(12).untagged();
 pub const BATCH_PART: Call<Numbered<Numbered<Raw>>> = Call::new(60).since(12).bulk().untagged();
 
 /// As [`READ`], for the primary of an old store's region. The receiver cannot infer that: it may know another phase or primary.
-pub const MIGRATING_READ: Call<Checked<(Key, Projection)>, Fallible<Answer>> = Call::new(61).since(12);
+pub const MIGRATING_READ: Call<Checked<(Key, Projection)>, Fallible<Answer>> = Call::new(61).timed().since(12);
 
 /// The same for [`WRITE`].
-pub const MIGRATING_WRITE: Call<Versioned<Vec<Command>>, Versioned<Vec<WireResult<Outcome>>>> = Call::new(62).since(12);
+pub const MIGRATING_WRITE: Call<Versioned<Vec<Command>>, Versioned<Vec<WireResult<Outcome>>>> =
+    Call::new(62).timed().since(12);
 
 /// The sender has become the leader of this shard.
 pub const NEW_LEADER: Call<Versioned<ShardId>> = Call::new(63).since(13);
 
 /// The sender's disk has stalled. Repeated while that lasts.
 pub const DISK_STALLED: Call<Empty> = Call::new(64).since(13);
+
+/// The sender has lost the other nodes of its region. Repeated while that lasts.
+pub const ISOLATED: Call<Empty> = Call::new(95).since(14);
 
 /// Sessions from a backup, for the region that was their home to create.
 pub const RESTORE: Call<Versioned<Vec<Command>>, Versioned<Vec<WireResult<Outcome>>>> = Call::new(90).since(13);

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, fs, path::Path};
 
 /// Each module may import only those before it.
-const LAYERS: &str = "controller backend geo drafting api rpc shards routing host metadata status pipeline \
+const LAYERS: &str = "controller backend geo drafting api health rpc shards routing host metadata status pipeline \
                       membership relocation replication control failover cleanup admin node";
 
 /// The first segments of a path or a `use` tree.

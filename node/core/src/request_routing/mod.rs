@@ -8,6 +8,7 @@ mod contention;
 mod logouts;
 mod move_quorum;
 mod reads;
+pub mod retry;
 mod view;
 mod writes;
 

@@ -15,6 +15,7 @@ mod conflict_log;
 pub mod cross_shard_rename;
 mod deadlines;
 mod deduplication;
+mod delayed_writes;
 mod departed;
 mod digests;
 mod dirty_records;
@@ -292,6 +293,7 @@ impl State {
         if let Some(refusal) = refusal {
             return Outcome::Refused(refusal);
         }
+        let rules = self.rules_after_delay(rules, &key, &op);
         let rules = if self.plants.has(Bug::OtherWaysRevive) { rules_that_revive(rules, &op) } else { rules };
         let mut context = ApplyContext { state: self, stamp, command_rules: rules, rules, effects };
         if let Some(deadline) = touched {

@@ -95,7 +95,7 @@ async fn a_flapping_region_does_not_seem_farther_away() {
             world.wan.hush(abroad(own), abroad(other), is_silent);
         }
         tokio::time::sleep(Duration::from_millis(time_ms)).await;
-        let round_trip = world.control(11).member.directory.round_trip();
+        let round_trip = Duration::from_millis(world.control(11).member.distances.lock().longest_here_ms());
         assert!(round_trip < Duration::from_millis(300), "{round_trip:?}");
     }
 }

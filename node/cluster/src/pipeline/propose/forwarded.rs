@@ -84,7 +84,7 @@ impl ShardLeader {
         }
         let Some(held) = self.host.shards.get(shard) else { return reply.send(&Err(WriteError::NotLeader)) };
         // Queued at once, so that the writes that one node forwards keep their order.
-        let outcomes = self.write(&held, scope, batch);
+        let outcomes = reply.deadline().scope(self.write(&held, scope, batch));
         self.forwarded.push(reply.raw.served("write").run(async move { reply.send(&outcomes.await) }));
     }
 
@@ -95,7 +95,7 @@ impl ShardLeader {
     ) {
         let leader = self.clone();
         self.forwarded.push(reply.raw.served("read").run(async move {
-            let answers = leader.read(shard, &queries, Some((reply.from, vote))).await;
+            let answers = reply.deadline().scope(leader.read(shard, &queries, Some((reply.from, vote)))).await;
             reply.send(&answers);
         }));
     }

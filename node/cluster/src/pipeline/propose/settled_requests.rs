@@ -58,13 +58,7 @@ impl ShardLeader {
         let origins = Vec::from_iter(origins);
         let abroad = self.host.router.get().map(|router| router.regions.clone());
         // The answers for a lost region stay for minutes, and each move of their keys would wait for it again.
-        let is_heard = |region: &RegionId| {
-            let client = abroad.as_ref().and_then(|abroad| abroad.client());
-            client.is_none_or(|client| {
-                client.directory.silent_nodes.silence_of(*region) < SILENT_AFTER
-                    || client.directory.unanswered_for(*region).is_zero()
-            })
-        };
+        let is_heard = |region: &RegionId| abroad.as_ref().is_none_or(|it| it.unanswered_for(*region) < SILENT_AFTER);
         let asked = abroad.iter().flat_map(|abroad| {
             abroad.regions().into_iter().filter(is_heard).map(|region| abroad.open_requests(region, origins.clone()))
         });

@@ -61,7 +61,7 @@ pub(crate) struct ShardRouter {
     /// Limits the requests that this node has in flight in each shard.
     pub backpressure: Backpressure,
     coalescer: coalescing::Coalescer,
-    outages: failover::Outages,
+    waiting: failover::WaitingRoom,
     /// The shards' leaders, as other nodes reported them.
     pub leaders: LeaderCache,
     /// The last [`Topology`] that was handed out, and when it was made, on the boot clock.
@@ -70,8 +70,8 @@ pub(crate) struct ShardRouter {
 
 impl ShardRouter {
     pub fn new(host: Arc<Host>, propose: Arc<ShardLeader>, request_ids: Arc<RequestIds>, codec: Weak<Codec>) -> Self {
-        let (backpressure, coalescer, outages, leaders, topology) = Default::default();
-        Self { host, propose, codec, request_ids, backpressure, coalescer, outages, leaders, topology }
+        let (backpressure, coalescer, waiting, leaders, topology) = Default::default();
+        Self { host, propose, codec, request_ids, backpressure, coalescer, waiting, leaders, topology }
     }
 
     /// As [`Backend::write`](crate::backend::Backend::write). Writes of sessions that another region orders are forwarded
@@ -88,6 +88,9 @@ impl ShardRouter {
         early: Report<'_, Outcome>,
     ) -> Results<Outcome> {
         let Some(region) = self.host.agreed() else { return vec![Err(Unavailable::Loading); commands.len()] };
+        if scope == ForwardScope::World {
+            self.mark_delayed(&mut commands);
+        }
         let shards = Vec::from_iter(commands.iter().map(|command| region.slots.shard(command.key.slot())));
         // A clear or a revocation is ordered with the writes of all keys, and a migration relies on the order of its own.
         let is_ordered = |command: &Command| command.op.concerns_no_session() || command.rules.migration_home.is_some();

@@ -13,7 +13,9 @@ use futures::{
     future::Either,
     stream::{FuturesUnordered, StreamExt},
 };
-use sojourn_core::{Answer, Bug, Command, Key, Outcome, Query, Refusal, ShardId, request_routing::split_by_key};
+use sojourn_core::{
+    Answer, Bug, Command, Key, Outcome, Query, Refusal, ShardId, control::ControlState, request_routing::split_by_key,
+};
 use std::collections::BTreeMap;
 
 /// See [`Early`](crate::backend::Early).
@@ -45,6 +47,15 @@ impl ShardRouter {
     /// Whether the requests in a batch of this size may depend on different regions.
     pub(super) fn splits(&self, requests: usize) -> bool {
         requests > 1 && self.host.router.get().is_some() && !self.host.env.planted_bugs.has(Bug::BatchesFailTogether)
+    }
+
+    /// Whether failover is automatic, and no primary has changed since the state `before`.
+    fn is_stable_since(&self, before: Option<&ControlState>) -> bool {
+        self.host.world().zip(before).is_some_and(|(now, before)| {
+            now.is_leased(self.host.here())
+                && now.last_change_of_hands == before.last_change_of_hands
+                && now.regions.values().all(|home| home.handover().is_none())
+        })
     }
 
     /// `None` for each query that has to be sent again by itself.
@@ -149,9 +160,16 @@ impl Request for Command {
         let is_final = |outcome: &Outcome| {
             !is_redirect(outcome) && !matches!(outcome, Outcome::Refused(Refusal::Deferred | Refusal::SlotMoved { .. }))
         };
+        let before = router.host.world();
         let outcomes = match router.write_named(shard, ForwardScope::Immediate, all, age).await {
             // The parts wait for the region to reconnect.
             Err(error) if error.may_be_partition() && router.host.connectivity().is_cut_off() => Vec::new(),
+            // The same primary recognises their request ids.
+            Err(Unavailable::NotActing { .. } | Unavailable::NotCopied { .. })
+                if router.is_stable_since(before.as_deref()) =>
+            {
+                Vec::new()
+            }
             outcomes => outcomes?,
         };
         Ok(outcomes.into_iter().map(|outcome| Some(outcome).filter(is_final)).collect())

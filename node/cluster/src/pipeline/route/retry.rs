@@ -2,14 +2,14 @@
 
 use super::{ShardRouter, leader_cache::KnownLeader};
 use crate::{
-    backend::{REQUEST_TIMEOUT, RETRY_AFTER_MS, RETRY_PAUSE, TRY_TIMEOUT, Unavailable},
-    rpc::{request_age::RequestAge, time_to_write},
+    backend::{REQUEST_TIMEOUT, RETRY_AFTER_MS, RETRY_PAUSE, Unavailable},
+    rpc::{Deadline, request_age::RequestAge, time_to_write},
 };
 use sojourn_consensus::{
     shard::WriteError,
     trace::{Reason, waiting},
 };
-use sojourn_core::{NodeId, ShardId};
+use sojourn_core::{NodeId, ShardId, timing::CALL};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -26,7 +26,7 @@ impl ShardRouter {
 
     /// Tries the shard's leader, whichever node that is, until it answers. Gives up when no leader has answered
     /// anything for [`REQUEST_TIMEOUT`], neither this request nor an earlier one, when attempts that timed out have taken as
-    /// long, or when a write is too old.
+    /// long, when the request's deadline has passed, or when a write is too old.
     pub async fn retry_at_leader<T, F>(
         &self,
         shard: ShardId,
@@ -37,7 +37,7 @@ impl ShardRouter {
         F: Future<Output = Result<T, WriteError>>,
     {
         let (pace, grace) = (self.backpressure.of(shard), time_to_write(bytes));
-        let began = Instant::now();
+        let (began, deadline) = (Instant::now(), Deadline::current());
         let mut doubt = false;
         // Each attempt queues behind newer requests, whose answers would extend the wait for ever.
         let mut spent = Duration::ZERO;
@@ -47,7 +47,10 @@ impl ShardRouter {
         loop {
             let number = pace.ask();
             let silence = || pace.last_answer_at(number, began).elapsed();
-            let left = || scale(REQUEST_TIMEOUT).saturating_sub(silence());
+            let left = || {
+                let left = scale(REQUEST_TIMEOUT).saturating_sub(silence());
+                deadline.map_or(left, |deadline| deadline.left(scale).min(left))
+            };
             let leader = waiting(Reason::Leader, self.find_leader(shard)).await;
             let no_leader = Unavailable::NoLeader { shard: shard.0, retry_after_ms: RETRY_AFTER_MS };
             if age.is_some_and(|age| !age.may_be_sent()) {
@@ -56,7 +59,7 @@ impl ShardRouter {
             let tried = match leader {
                 None => Err(WriteError::NotLeader),
                 Some(lead) => {
-                    let attempt_max = if lead.node == self.host.options.node { REQUEST_TIMEOUT } else { TRY_TIMEOUT };
+                    let attempt_max = if lead.node == self.host.options.node { REQUEST_TIMEOUT } else { CALL };
                     let used = silence().max(spent);
                     let patience = || scale(REQUEST_TIMEOUT).saturating_sub(used).min(scale(attempt_max));
                     let silent = async {
@@ -80,7 +83,7 @@ impl ShardRouter {
                     };
                     tokio::select! {
                         biased;
-                        tried = once(lead) => tried,
+                        tried = Deadline::of_attempt().scope(once(lead)) => tried,
                         waited = silent => {
                             self.leaders.refute(shard, lead);
                             spent += waited;

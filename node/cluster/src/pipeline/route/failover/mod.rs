@@ -7,12 +7,11 @@ mod outages;
 mod overtaken;
 mod waiter;
 
-pub(super) use outages::Outages;
+pub(super) use outages::WaitingRoom;
 
 use super::ShardRouter;
 use crate::{backend::Unavailable, routing::ForwardScope, rpc::request_age::RequestAge};
 use in_doubt::Baseline;
-use overtaken::forbid_recreation;
 use sojourn_core::{Answer, Command, Outcome, Projection, Query, ShardId};
 use std::borrow::Cow;
 use waiter::Waiter;
@@ -47,20 +46,21 @@ impl ShardRouter {
         let Some(mut waiter) = waiter.filter(|_| !commands.iter().any(is_compound)) else {
             return self.write_served(target, commands, age).await;
         };
-        let mut sent = Cow::Borrowed(commands);
-        if waiter.awaits_own_region() && waiter.own_outage().is_some() {
-            forbid_recreation(&waiter, &mut sent);
-        }
+        waiter.is_write = true;
         // A write that has not been sent is never in doubt.
         waiter.until_served().await?;
-        if !waiter.has_replica() && (waiter.any_outage().is_some() || waiter.awaits_own_region()) {
+        if !waiter.has_replica() && waiter.may_meet_outage() {
             let probes = Vec::from_iter(
                 waiter.keys.iter().map(|&key| Query::Get { key: key.clone(), projection: Projection::Summary }),
             );
             Box::pin(waiter.retry(|| self.read_served(shard, &probes))).await?;
         }
         let (mut baseline, mut outcomes, mut unconfirmed) = (Baseline::new(&waiter), Vec::new(), None);
+        let mut sent = Cow::Borrowed(commands);
         loop {
+            if waiter.has_waited() {
+                self.mark_delayed(sent.to_mut());
+            }
             let error = match waiter.attempt(self.write_served(target, &sent[outcomes.len()..], age)).await {
                 Ok(written) => {
                     outcomes.extend(written);
@@ -68,7 +68,6 @@ impl ShardRouter {
                 }
                 Err(error) => error,
             };
-            forbid_recreation(&waiter, &mut sent);
             let rest = &sent[outcomes.len()..];
             // This error says that the write was applied, which later ones must not hide.
             if matches!(error, Unavailable::NotCopied { .. }) {

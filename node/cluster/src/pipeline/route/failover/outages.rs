@@ -1,107 +1,123 @@
 //! Which home regions cannot be served at the moment, but probably soon. Nobody waits for an outage that needs an operator.
 
-use crate::{routing::rounds, rpc::directory::RegionDirectory};
-use parking_lot::Mutex;
-use sojourn_consensus::peers::RemoteRoster;
-use sojourn_core::{
-    NodeId, RegionId,
-    control::{ControlState, Region},
-    lease::renewal_ms,
+use crate::{
+    backend::Unavailable,
+    health::{Health, RegionHealth},
+    routing::rounds,
 };
-use std::time::Duration;
+use parking_lot::Mutex;
+use sojourn_core::{
+    RegionId,
+    control::{ControlState, Phase, Region},
+    request_routing::retry::Cause,
+    timing::{HICCUP, KEY_LEASES},
+};
+use std::{sync::Arc, time::Duration};
 use tokio::{sync::Semaphore, time::Instant};
 
 /// The most requests that wait on one node.
 const WAITING_MAX: usize = 4_096;
 
-/// How late a region's heartbeat may be before the region counts as silent.
-const LATE_MAX: Duration = Duration::from_millis(400);
-
-/// After this long, a failover that is due or has begun counts as stuck.
-const FAILOVER_MAX: Duration = Duration::from_secs(10);
-
-/// How long it may take until all shards and regions act on a completed failover.
-const SETTLED_AFTER: Duration = Duration::from_secs(2);
-
-/// The longest wait for the key leases of a silent region.
-const KEY_LEASES_MAX: Duration = Duration::from_millis(3_200);
-
-pub(in crate::pipeline::route) struct Outages {
-    pub(super) waiting: Semaphore,
+/// What the waiting requests of a node share.
+pub(in crate::pipeline::route) struct WaitingRoom {
+    pub(super) places: Semaphore,
     /// The last change of primaries, and when a request first saw it.
     last_change: Mutex<Option<(u64, Instant)>>,
 }
 
-impl Default for Outages {
+impl Default for WaitingRoom {
     fn default() -> Self {
-        Self { waiting: Semaphore::new(WAITING_MAX), last_change: Mutex::default() }
+        Self { places: Semaphore::new(WAITING_MAX), last_change: Mutex::default() }
     }
 }
 
-impl Outages {
-    /// Whether a home region is being handed over, or its primary is silent and would be failed over.
-    pub(super) fn affect(&self, home: &Region, world: &ControlState, directory: &RegionDirectory) -> bool {
+/// The cluster at one moment.
+pub(super) struct Outages<'a> {
+    pub here: RegionId,
+    pub world: Arc<ControlState>,
+    pub health: &'a Health,
+    pub room: &'a WaitingRoom,
+}
+
+impl Outages<'_> {
+    /// Whether a home region is being handed over, or its primary would be. One that cannot commit may still answer reads.
+    pub fn affect(&self, home: RegionId, needs_commits: bool) -> bool {
+        let Some(home) = self.world.regions.get(&home) else { return false };
         if home.handover().is_some() {
-            return !world.is_heirless(home) && self.changed_within(world, FAILOVER_MAX);
+            return !self.world.is_heirless(home) && self.since_last_change() < self.health.timing().outage();
         }
-        let silent = silent_after(world, directory)..Duration::from_millis(world.failover.lease_ms) + FAILOVER_MAX;
-        let is_lost = |primary: RegionId| {
-            silent.contains(&directory.silent_nodes.silence_of(primary)) && world.is_automatic(primary)
+        home.holders().into_iter().any(|primary| match self.health_if_replaceable(primary) {
+            Some(RegionHealth::Silent(time)) => time < self.health.timing().outage(),
+            Some(RegionHealth::CannotCommit(time)) => needs_commits && time < self.health.timing().outage(),
+            Some(RegionHealth::Up | RegionHealth::Unknown) | None => false,
+        })
+    }
+
+    /// A region that has an outage. The key leases of one that has just fallen silent are waited out even if it is nobody's primary.
+    pub fn any(&self) -> Option<RegionId> {
+        let regions = || self.world.members().map(|region| region.id);
+        let affected = regions().find(|region| self.affect(*region, true));
+        affected.or_else(|| regions().find(|region| self.fell_silent_within(KEY_LEASES, *region)))
+    }
+
+    /// Whether it is too early for any lookup to go on without a silent primary.
+    pub fn block_lookups(&self) -> bool {
+        let mut primaries = self.world.regions.values().flat_map(Region::holders);
+        primaries.any(|primary| self.fell_silent_within(rounds::SILENT_AFTER, primary))
+    }
+
+    /// `has_met_outage` says that the request has waited for one, whose end its shard's leader may not know of yet.
+    pub fn cause_of(&self, error: &Unavailable, has_met_outage: bool) -> Cause {
+        let is_leased = self.world.has_grantors() && self.world.is_leased(self.here);
+        let may_answer =
+            |region| matches!(self.health_if_replaceable(region), Some(RegionHealth::Up | RegionHealth::Unknown));
+        let is_transient = match *error {
+            _ if !error.may_be_partition() => return Cause::Refusal,
+            Unavailable::NotCopied { reached, .. } => {
+                let others = self.world.members().filter(|other| other.id != self.here);
+                others.filter(|other| self.health.region(other.id) == RegionHealth::Up).count() > reached.into()
+            }
+            _ if has_met_outage || self.any().is_some() || self.are_settling() => return Cause::Outage,
+            Unavailable::HomeAway { region, .. } if region == self.here.0 => is_leased,
+            Unavailable::HomeAway { region, .. } => may_answer(RegionId(region)),
+            // A node may become a shard's leader just before it gets its lease.
+            Unavailable::NotActing { region, .. } => self.world.regions.get(&RegionId(region)).is_some_and(|home| {
+                home.phase == Phase::Serving && is_leased
+                    || home.awaits_writes_of(self.here) && home.handover().is_none()
+            }),
+            Unavailable::NoLeader { .. } => is_leased,
+            _ => false,
         };
-        world.has_grantors() && home.holders().into_iter().any(is_lost)
+        if is_transient { Cause::Transient } else { Cause::Lasting }
     }
 
-    /// Whether a failover has only just completed.
-    pub(super) fn are_settling(&self, world: &ControlState) -> bool {
-        world.last_change_of_hands > 0 && self.changed_within(world, SETTLED_AFTER)
+    /// The error of a request that is not sent, or not waited for, because of an outage of `home`.
+    pub fn error(&self, home: RegionId) -> Unavailable {
+        if home == self.here || self.world.regions.get(&home).is_some_and(|home| home.handover().is_some()) {
+            Unavailable::not_acting(home, Some(&self.world))
+        } else {
+            Unavailable::home_away(home, Some(&self.world))
+        }
     }
 
-    fn changed_within(&self, world: &ControlState, time: Duration) -> bool {
-        let mut last = self.last_change.lock();
-        last.take_if(|(change, _)| *change != world.last_change_of_hands);
-        last.get_or_insert_with(|| (world.last_change_of_hands, Instant::now())).1.elapsed() < time
+    /// Whether some shards or regions may not act on a completed failover yet.
+    fn are_settling(&self) -> bool {
+        self.world.last_change_of_hands > 0 && self.since_last_change() < 2 * HICCUP
     }
-}
 
-/// It outlasts the start of a relay: the timeout of a probe, and the longer way.
-fn silent_after(world: &ControlState, directory: &RegionDirectory) -> Duration {
-    Duration::from_millis(renewal_ms(world.failover.lease_ms)) + LATE_MAX.max(directory.round_trip() * 9 / 4)
-}
+    fn since_last_change(&self) -> Duration {
+        let (mut last, latest) = (self.room.last_change.lock(), self.world.last_change_of_hands);
+        last.take_if(|(change, _)| *change != latest);
+        last.get_or_insert_with(|| (latest, Instant::now())).1.elapsed()
+    }
 
-/// Whether a region is not known to be silent, and would be failed over if it were.
-pub(super) fn seems_healthy(region: RegionId, world: &ControlState, directory: &RegionDirectory) -> bool {
-    world.has_grantors()
-        && world.is_automatic(region)
-        && directory.silent_nodes.silence_of(region) < silent_after(world, directory)
-}
+    fn fell_silent_within(&self, limit: Duration, region: RegionId) -> bool {
+        matches!(self.health_if_replaceable(region), Some(RegionHealth::Silent(time)) if time < limit)
+    }
 
-/// Whether a region has only just fallen silent. Its key leases are waited out, even if it is nobody's primary, as when it flaps.
-pub(super) fn delays_lookups(region: RegionId, world: &ControlState, directory: &RegionDirectory) -> bool {
-    fell_silent_within(KEY_LEASES_MAX, region, world, directory)
-}
-
-/// Whether it is too early for any lookup to go on without that region. One that has been failed over may be left out sooner.
-pub(super) fn blocks_lookups(region: RegionId, world: &ControlState, directory: &RegionDirectory) -> bool {
-    world.regions.values().any(|home| home.holders().contains(&region))
-        && fell_silent_within(rounds::SILENT_AFTER, region, world, directory)
-}
-
-fn fell_silent_within(time: Duration, region: RegionId, world: &ControlState, directory: &RegionDirectory) -> bool {
-    world.has_grantors()
-        && world.is_automatic(region)
-        && (silent_after(world, directory)..time).contains(&directory.silent_nodes.silence_of(region))
-}
-
-/// Whether most nodes of a home region's primary are down or stalled. It may still answer, so only shared connections avoid it.
-pub(super) fn cannot_commit(home: &Region, world: &ControlState, directory: &RegionDirectory) -> bool {
-    let (contacts, late) = (&directory.silent_nodes, silent_after(world, directory));
-    // Only grantors are heard regularly.
-    let is_down = |node: &NodeId| {
-        contacts.is_stalled(*node) || world.grantors.nodes.contains(node) && contacts.silence_of_node(*node) > late
-    };
-    let primaries = home.holders().into_iter().filter(|primary| world.is_automatic(*primary));
-    primaries.filter_map(|primary| directory.location(primary)).any(|location| {
-        let nodes = location.nodes.keys().map(|node| RemoteRoster::number(location.region.0, *node));
-        2 * nodes.filter(is_down).count() > location.nodes.len()
-    })
+    /// `None` unless it is another region, which would be failed over without an operator.
+    fn health_if_replaceable(&self, region: RegionId) -> Option<RegionHealth> {
+        let is_replaceable = region != self.here && self.world.has_grantors() && self.world.is_automatic(region);
+        is_replaceable.then(|| self.health.region(region))
+    }
 }

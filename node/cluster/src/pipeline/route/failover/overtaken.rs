@@ -1,37 +1,59 @@
-//! Keeps a save that has waited for its region to reconnect from undoing a logout.
+//! Keeps a save that an outage has delayed from undoing a logout.
 //!
-//! Waiting requests of different connections resume in any order, so a delete can overtake a save that was sent seconds before it.
-//! Such a save is refused, as with `after_destroy = refuse`.
+//! Waiting requests of different connections resume in any order, so a delete can overtake a save that was sent seconds before it,
+//! or whose page read the session then. Such a save is refused, as with `after_destroy = refuse`.
 
-use super::waiter::Waiter;
-use sojourn_core::{Command, Key, Kind, lease::RECONNECT_WAIT_MS, request_routing::may_log_out};
-use std::borrow::Cow;
+use super::super::ShardRouter;
+use crate::backend::failover_wait::FailoverWait;
+use sojourn_core::{
+    Command, Condition, Key, Op, Stamp,
+    lease::{Connectivity, RECONNECT_WAIT_MS},
+};
+use sojourn_storage::env::millis;
 
-/// Forbids commands that are about to wait to create the sessions that exist now.
-pub(super) fn forbid_recreation(waiter: &Waiter<'_>, commands: &mut Cow<'_, [Command]>) {
-    let host = &waiter.route.host;
-    // A region that forwards its requests and has not caught up may still show sessions that were deleted earlier.
-    let is_behind = host.world().is_some_and(|world| world.regions.get(&host.here()).is_some_and(|own| own.diverged));
-    if !waiter.awaits_own_region() || is_behind && !host.connectivity().is_cut_off() {
-        return;
+/// The format since which the primary decides that.
+const DELAYED_SINCE: u8 = 14;
+
+impl ShardRouter {
+    /// Marks the saves among a client's commands, if its connection is delayed.
+    pub(in crate::pipeline::route) fn mark_delayed(&self, commands: &mut [Command]) {
+        let Some(connection) = self.host.router.get().and_then(|_| FailoverWait::current()) else { return };
+        let (connectivity, now) = (self.host.connectivity(), self.host.now_ms());
+        let since = connection.delay(connectivity).map(|delay| now.saturating_sub(millis(delay)));
+        if since.is_none() && connectivity == Connectivity::Connected {
+            return connection.forget_deleted();
+        }
+        for command in commands {
+            // A client that creates a key, or has deleted it itself, does not expect a session there.
+            let (mut starts_anew, mut deleted) = (false, Vec::new());
+            command.op.each_step(&command.key, &mut |key, op| {
+                starts_anew |=
+                    matches!(op, Op::Set { condition: Condition::IfAbsent, .. }) || connection.has_deleted(key);
+                if op.deletes() || op.logs_out(now) || matches!(op, Op::Rename { .. }) {
+                    deleted.push(key.clone());
+                } else if matches!(op, Op::Set { .. } | Op::HashSet { .. }) {
+                    deleted.retain(|other| other != key);
+                }
+            });
+            connection.note_deleted(deleted);
+            let Some(since) = since.filter(|_| !starts_anew) else { continue };
+            if self.host.written().now() >= DELAYED_SINCE {
+                command.rules.delayed_since.get_or_insert(since);
+            } else {
+                command.rules.refuse_after_destroy |= self.only_saves_sessions(command, since);
+            }
+        }
     }
-    // Some clients save a session by deleting it and writing it again.
-    let (now, mut deletes) = (host.now_ms(), false);
-    for command in commands.iter() {
-        command.op.each_step(&command.key, &mut |key, op| {
-            deletes |= waiter.replica(key).is_some_and(|record| may_log_out(op, &command.rules, &record, now));
-        });
-    }
-    // Locks and indexes come and go, and a session that expires meanwhile may start again.
-    let is_session = |key: &Key| {
-        waiter.replica(key).is_some_and(|record| {
-            matches!(record.kind, Kind::String | Kind::Hash)
-                && !record.is_brief()
-                && record.is_live(now + RECONNECT_WAIT_MS)
-        })
-    };
-    for command in commands.to_mut().iter_mut().filter(|command| !deletes && command.keys().into_iter().all(is_session))
-    {
-        command.rules.refuse_after_destroy = true;
+
+    /// Whether a command deletes nothing, and all its keys were sessions at `since`, as far as the local replica shows.
+    fn only_saves_sessions(&self, command: &Command, since: Stamp) -> bool {
+        let (slots, mut deletes) = (&self.host.region().slots, false);
+        command.op.each_step(&command.key, &mut |_, op| deletes |= op.deletes());
+        let was_session = |key: &Key| {
+            let record = self.host.sessions(slots.shard(key.slot())).and_then(|sessions| sessions.record(key));
+            let session = record.filter(|record| record.is_like_session());
+            session.is_some_and(|it| it.is_live(self.host.now_ms() + RECONNECT_WAIT_MS) || it.was_deleted_after(since))
+        };
+        !deletes && command.keys().into_iter().all(was_session)
     }
 }

@@ -1,86 +1,67 @@
-//! One request's wait: when an attempt is interrupted, when the next one is due, and when the request fails.
+//! Carries out the [retry policy](sojourn_core::request_routing::retry) for one request.
 
-use super::{
-    super::ShardRouter,
-    outages::{blocks_lookups, cannot_commit, delays_lookups, seems_healthy},
-};
+use super::{super::ShardRouter, outages::Outages};
 use crate::{
     backend::{Unavailable, failover_wait::FailoverWait},
-    rpc::{directory::RegionDirectory, request_age::RequestAge},
+    health::Health,
+    rpc::{Deadline, request_age::RequestAge},
 };
+use futures::future::Either;
 use sojourn_core::{
     Key, Record, RegionId, ShardId,
-    control::Phase,
-    lease::{Connectivity, RECONNECT_WAIT_MS},
+    lease::Connectivity,
+    request_routing::retry::{Cause, Client, Decision, Exposure, Sharing, Situation},
+    timing::{OUTDATED, RECONNECT},
 };
-use std::{
-    mem::{Discriminant, discriminant},
-    sync::Arc,
-    time::Duration,
-};
+use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::{
     sync::SemaphorePermit,
     time::{Instant, sleep},
 };
 
-/// How long a request waits: longer than a failover with the default lease.
-const WAIT_MAX: Duration = Duration::from_millis(6_500);
-
-/// The same once the failover has begun, which takes longer on a busy cluster.
-const HANDOVER_WAIT_MAX: Duration = Duration::from_secs(9);
-
-/// The same while this region is cut off. It does not grow: the client must not have given up when a write is applied.
-const RECONNECT_WAIT_MAX: Duration = Duration::from_millis(RECONNECT_WAIT_MS);
-
-/// How often a request is repeated meanwhile. Its shard's leader may be better connected than this node.
-const CUT_OFF_RETRY_EVERY: Duration = Duration::from_millis(500);
-
-/// For how long a request is repeated after an error that no outage explains.
-const UNEXPLAINED_MAX: Duration = Duration::from_secs(1);
-
 const CHECK_EVERY: Duration = Duration::from_millis(40);
-
-/// How long a request may take beyond two round trips before an outage is blamed.
-const GRACE: Duration = Duration::from_millis(250);
-
-/// An attempt that began before a change of primaries ends after this long, before it would be sent again by itself.
-const OUTDATED_AFTER: Duration = Duration::from_millis(1_500);
 
 pub(super) struct Waiter<'a> {
     pub route: &'a ShardRouter,
     pub shard: ShardId,
     pub keys: Vec<&'a Key>,
     pub connection: FailoverWait,
-    directory: &'a RegionDirectory,
-    began: Instant,
+    pub is_write: bool,
+    health: &'a Health,
     age: &'a RequestAge,
     /// See [`FailoverWait::set_overdue`].
     is_overdue: bool,
-    permit: Option<SemaphorePermit<'a>>,
-    /// The kind of the latest errors, and when the first of them came.
-    first_error: Option<(Discriminant<Unavailable>, Instant)>,
+    has_met_outage: bool,
+    /// Set by the first wait. The first attempt may queue for longer, behind a bulk load.
+    deadline: Option<Deadline>,
+    place: Option<SemaphorePermit<'a>>,
+    /// The cause of the latest errors, and when the first of them came.
+    failing: Option<(Cause, Instant)>,
 }
 
 impl<'a> Waiter<'a> {
     /// `None` if the request does not wait for failovers.
     pub fn new(route: &'a ShardRouter, shard: ShardId, keys: Vec<&'a Key>, age: &'a RequestAge) -> Option<Self> {
-        let (connection, directory) = (FailoverWait::current()?, &route.host.router.get()?.regions.client()?.directory);
-        let (began, is_overdue) = (Instant::now(), connection.is_overdue());
+        let (connection, health) = (FailoverWait::current()?, &route.host.region_client().ok()?.directory.health);
+        let (is_overdue, (is_write, has_met_outage, deadline, place, failing)) =
+            (connection.is_overdue(), Default::default());
         Some(Self {
             route,
             shard,
             keys,
             connection,
-            directory,
-            began,
+            is_write,
+            health,
             age,
             is_overdue,
-            permit: None,
-            first_error: None,
+            has_met_outage,
+            deadline,
+            place,
+            failing,
         })
     }
 
-    /// Repeats a read until it has an answer, or an error that no failover will end.
+    /// Repeats a read until it has an answer, or the policy gives up.
     pub async fn retry<T, F: Future<Output = Result<T, Unavailable>>>(
         &mut self,
         read: impl Fn() -> F,
@@ -95,220 +76,98 @@ impl<'a> Waiter<'a> {
 
     /// Runs an attempt, unless an outage makes it useless to wait for its end.
     pub async fn attempt<T>(&self, attempt: impl Future<Output = Result<T, Unavailable>>) -> Result<T, Unavailable> {
-        let last_change = || self.route.host.world().map(|world| world.last_change_of_hands);
-        let (began, first_change) = (Instant::now(), last_change());
-        let interrupted = async {
-            let mut suspected = None;
-            loop {
-                sleep(CHECK_EVERY).await;
-                if self.is_hopeless() {
-                    return self.route.host.here();
-                }
-                // The shard's leader holds a request through a failback, and knows whether it has been applied.
-                if self.route.host.router.get().is_some_and(|router| router.is_failing_back()) {
-                    continue;
-                }
-                if began.elapsed() >= OUTDATED_AFTER && last_change() != first_change {
-                    return self.any_outage().unwrap_or(self.route.host.here());
-                }
-                // A primary that steps down in order still answers.
-                let is_overdue = began.elapsed() > self.usual_time_max() || self.is_impatient();
-                let outage = is_overdue
-                    .then(|| self.own_outage())
-                    .flatten()
-                    .or_else(|| self.holds_up_others().then(|| self.any_outage()).flatten());
-                // After this node was paused, all regions but the first to be heard seem silent for a moment.
-                if let Some(home) = outage.filter(|_| suspected == outage || self.is_impatient()) {
-                    return home;
-                }
-                suspected = outage;
-            }
+        let (attempt, last_change) = (pin!(attempt), self.route.host.world().map(|world| world.last_change_of_hands));
+        let attempt = match self.deadline {
+            Some(deadline) => Either::Left(deadline.scope(attempt)),
+            None => Either::Right(attempt),
         };
         tokio::select! {
             biased;
             result = attempt => result,
-            home = interrupted => Err(self.error(home)),
+            error = self.until_interrupted(last_change) => Err(error),
+        }
+    }
+
+    async fn until_interrupted(&self, last_change: Option<u64>) -> Unavailable {
+        let (began, mut was_useless) = (Instant::now(), false);
+        loop {
+            sleep(CHECK_EVERY).await;
+            let Some(outages) = self.outages() else { continue };
+            if self.is_hopeless() {
+                return outages.error(outages.here);
+            }
+            let situation = self.situation(&outages, Duration::ZERO);
+            if situation.connectivity.is_cut_off() && situation.age > situation.timing.usual_request() {
+                self.connection.note_delayed();
+            }
+            // The shard's leader holds a request through a failback, and knows whether it has been applied.
+            if self.route.host.router.get().is_some_and(|router| router.is_failing_back()) {
+                continue;
+            }
+            let is_outdated = began.elapsed() >= OUTDATED && Some(outages.world.last_change_of_hands) != last_change;
+            // After this node was paused, all regions but the first to answer seem silent for a moment.
+            let is_useless = situation.interrupts(began.elapsed());
+            if is_outdated || is_useless && (was_useless || situation.sharing == Sharing::Stalled) {
+                return outages.error(self.own_outage(&outages).or_else(|| outages.any()).unwrap_or(outages.here));
+            }
+            was_useless = is_useless;
         }
     }
 
     /// Waits until another attempt may succeed, or returns the error.
     pub async fn recover_from(&mut self, error: Unavailable) -> Result<(), Unavailable> {
-        if error.may_be_partition() && self.awaits_own_region() {
-            return if self.until_reconnected().await { self.until_served().await } else { Err(error) };
-        }
-        // An unconfirmed write may follow the wait for a failover, and then still needs its retries.
-        let wait_max = if matches!(error, Unavailable::NotCopied { .. }) && self.permit.is_some() {
-            HANDOVER_WAIT_MAX
-        } else {
-            WAIT_MAX
-        };
-        if self.may_pass(&error) && self.began.elapsed() < self.directory.scale(wait_max) {
+        let failed = Instant::now();
+        while let Some(outages) = self.outages() {
+            let cause = outages.cause_of(&error, self.has_met_outage);
+            self.failing = self.failing.filter(|(earlier, _)| *earlier == cause).or(Some((cause, Instant::now())));
+            let situation = self.situation(&outages, failed.elapsed());
+            match if self.is_hopeless() { Decision::Fail } else { situation.decide(cause) } {
+                // The pause grows with the age, so that an error which persists causes no flood.
+                Decision::Retry if situation.idle_for >= (situation.age / 64).max(CHECK_EVERY) => {
+                    self.deadline = Some(Deadline::after(situation.deadline().saturating_sub(situation.age)));
+                    return Ok(());
+                }
+                Decision::Retry | Decision::Wait => {}
+                Decision::GiveWay => {
+                    self.connection.note_gave_up();
+                    break;
+                }
+                Decision::Fail => {
+                    if situation.awaits_own_region() && cause != Cause::Refusal {
+                        self.connection.set_overdue(true);
+                    }
+                    break;
+                }
+            }
+            self.place = self.place.take().or_else(|| self.route.waiting.places.try_acquire().ok());
+            if self.place.is_none() {
+                break;
+            }
+            self.has_met_outage |= cause == Cause::Outage || situation.awaits_own_region();
+            if situation.age > situation.timing.usual_request() {
+                self.connection.note_delayed();
+            }
             sleep(CHECK_EVERY).await;
-            return self.until_served().await;
         }
-        let is_settling = || self.route.host.world().is_some_and(|world| self.route.outages.are_settling(&world));
-        let is_of_region = matches!(error, Unavailable::HomeAway { .. } | Unavailable::NotActing { .. });
-        // A region that has just come back may not be reachable for the shard's leader yet.
-        if !is_of_region
-            || !(self.permit.is_some() || self.any_outage().is_some() || is_settling())
-            || !self.pause().await
-        {
-            return Err(error);
-        }
-        self.until_served().await
+        Err(error)
     }
 
-    /// Whether this region is cut off, or is recovering from that, and the request may wait for it.
-    pub fn awaits_own_region(&self) -> bool {
-        self.route.host.connectivity() != Connectivity::Connected
-            && !self.is_overdue
-            && !self.connection.has_disconnected()
-    }
-
-    /// Pauses until the next attempt is due. Returns false if the request may not wait any longer.
-    async fn until_reconnected(&mut self) -> bool {
-        let began = Instant::now();
-        while self.pause().await {
-            if !self.route.host.connectivity().is_cut_off() || began.elapsed() >= CUT_OFF_RETRY_EVERY {
-                return !self.connection.has_disconnected();
-            }
-        }
-        false
-    }
-
-    /// Whether a wait would stall other users. In a region that is cut off, theirs have to wait too.
-    fn is_shared(&self) -> bool {
-        self.connection.is_shared() && !self.awaits_own_region()
-    }
-
-    /// Whether an error is worth another attempt although no outage is known. It may be too early to know, an election may have
-    /// outlasted the timeouts between regions, or this node may have been paused.
-    fn may_pass(&mut self, error: &Unavailable) -> bool {
-        let Some(world) = self.route.host.world() else { return false };
-        self.first_error.take_if(|(kind, _)| *kind != discriminant(error));
-        let is_recent =
-            self.first_error.get_or_insert_with(|| (discriminant(error), Instant::now())).1.elapsed() < UNEXPLAINED_MAX;
-        match *error {
-            Unavailable::HomeAway { region, .. } => {
-                is_recent && seems_healthy(RegionId(region), &world, self.directory) && self.any_outage().is_none()
-            }
-            Unavailable::NotActing { region, .. }
-                if world
-                    .regions
-                    .get(&RegionId(region))
-                    .is_some_and(|home| home.awaits_writes_of(self.route.host.here()) && home.handover().is_none()) =>
-            {
-                !self.holds_up_others()
-            }
-            // A node may become a shard's leader just before it gets its lease.
-            Unavailable::NotActing { region, .. } => {
-                let region = RegionId(region);
-                is_recent
-                    && world.regions.get(&region).is_some_and(|home| home.phase == Phase::Serving)
-                    && seems_healthy(region, &world, self.directory)
-                    && self.directory.silent_nodes.hears_any()
-                    && self.any_outage().is_none()
-                    && !self.holds_up_others()
-            }
-            // A region that has returned confirms nothing while it reconciles, and may be the only other one.
-            Unavailable::NotCopied { .. } => {
-                let is_reconciling = world.members().any(|region| region.diverged && !region.away);
-                (is_recent || is_reconciling && !self.holds_up_others()) && self.directory.silent_nodes.hears_any()
-            }
-            _ => false,
-        }
-    }
-
-    /// Waits while the keys are known to have no reachable primary.
+    /// Waits while the keys are known to have no usable primary.
     pub async fn until_served(&mut self) -> Result<(), Unavailable> {
-        while let Some(home) = self.own_outage() {
-            if self.is_impatient() || !self.pause().await {
-                return Err(self.error(home));
-            }
+        match self.outages().and_then(|outages| Some(outages.error(self.own_outage(&outages)?))) {
+            Some(error) => Box::pin(self.recover_from(error)).await,
+            None => Ok(()),
         }
-        Ok(())
     }
 
-    /// Returns false if the request may not wait any longer.
-    async fn pause(&mut self) -> bool {
-        if self.holds_up_others() && self.any_outage().is_some() {
-            self.connection.note_gave_up();
-            return false;
-        }
-        self.permit = self.permit.take().or_else(|| self.route.outages.waiting.try_acquire().ok());
-        if self.permit.is_none() || !self.has_time_left() {
-            return false;
-        }
-        sleep(CHECK_EVERY).await;
-        true
+    /// Whether any region has an outage, this one included.
+    pub fn may_meet_outage(&self) -> bool {
+        self.route.host.connectivity() != Connectivity::Connected
+            || self.outages().is_some_and(|outages| outages.any().is_some())
     }
 
-    /// Whether the outage is a long one, and the client has waited long enough.
-    fn is_hopeless(&self) -> bool {
-        self.route.host.connectivity() == Connectivity::Isolated
-            && (self.is_overdue || self.age.elapsed().max(self.connection.longest_wait()) >= RECONNECT_WAIT_MAX)
-    }
-
-    fn has_time_left(&self) -> bool {
-        if self.awaits_own_region() {
-            let has_time = self.age.elapsed() < RECONNECT_WAIT_MAX && !self.is_hopeless();
-            if !has_time {
-                self.connection.set_overdue(true);
-            }
-            return has_time;
-        }
-        let has_begun = self.route.host.world().is_some_and(|world| {
-            world.regions.values().any(|home| home.handover().is_some()) || self.route.outages.are_settling(&world)
-        });
-        self.began.elapsed() < self.directory.scale(if has_begun { HANDOVER_WAIT_MAX } else { WAIT_MAX })
-    }
-
-    fn usual_time_max(&self) -> Duration {
-        GRACE + 2 * self.directory.round_trip()
-    }
-
-    fn is_impatient(&self) -> bool {
-        self.is_shared() && self.connection.has_given_up() && !self.is_failing_back()
-    }
-
-    /// A failback takes only a few round trips, and fails nobody.
-    fn is_failing_back(&self) -> bool {
-        self.route.host.world().is_some_and(|world| world.is_failing_back())
-    }
-
-    fn holds_up_others(&self) -> bool {
-        self.is_shared()
-            && (self.began.elapsed() > self.usual_time_max() || self.is_impatient() && self.is_blocked_lookup())
-            && !self.is_failing_back()
-    }
-
-    /// Whether the keys are unknown here, and their lookup waits for a silent region.
-    fn is_blocked_lookup(&self) -> bool {
-        let Some(world) = self.route.host.world().filter(|_| self.has_replica()) else { return false };
-        self.keys.iter().all(|key| self.replica(key).is_none())
-            && world.members().any(|region| blocks_lookups(region.id, &world, self.directory))
-    }
-
-    /// A home region of the keys that has an outage, by this node's replica.
-    pub fn own_outage(&self) -> Option<RegionId> {
-        self.outage_among(self.keys.iter().filter_map(|key| Some(self.replica(key)?.home)))
-    }
-
-    pub fn any_outage(&self) -> Option<RegionId> {
-        let world = self.route.host.world()?;
-        let regions = || world.members().map(|region| region.id);
-        self.outage_among(regions())
-            .or_else(|| regions().find(|region| self.is_shared() && delays_lookups(*region, &world, self.directory)))
-    }
-
-    fn outage_among(&self, homes: impl Iterator<Item = RegionId>) -> Option<RegionId> {
-        let world = self.route.host.world()?;
-        let mut homes = homes.filter_map(|home| world.regions.get(&home));
-        let affected = homes.find(|home| {
-            self.route.outages.affect(home, &world, self.directory)
-                || self.is_shared() && cannot_commit(home, &world, self.directory)
-        });
-        affected.map(|home| home.id)
+    pub fn has_waited(&self) -> bool {
+        self.deadline.is_some()
     }
 
     pub fn has_replica(&self) -> bool {
@@ -319,14 +178,44 @@ impl<'a> Waiter<'a> {
         self.route.host.shards.get(self.shard)?.group.machine().record(key)
     }
 
-    fn error(&self, home: RegionId) -> Unavailable {
-        let world = self.route.host.world();
-        let is_handed_over = world.as_ref().and_then(|world| world.regions.get(&home)?.handover()).is_some();
-        let error = if is_handed_over || home == self.route.host.here() {
-            Unavailable::not_acting
-        } else {
-            Unavailable::home_away
-        };
-        error(home, world.as_deref())
+    fn outages(&self) -> Option<Outages<'a>> {
+        let ShardRouter { host, waiting, .. } = self.route;
+        Some(Outages { here: host.here(), world: host.world()?, health: self.health, room: waiting })
+    }
+
+    fn situation(&self, outages: &Outages<'_>, idle_for: Duration) -> Situation {
+        let are_unknown = || self.has_replica() && self.keys.iter().all(|key| self.replica(key).is_none());
+        Situation {
+            timing: self.health.timing(),
+            connectivity: self.route.host.connectivity(),
+            exposure: match outages.any() {
+                _ if self.own_outage(outages).is_some() => Exposure::Primary,
+                Some(_) if outages.block_lookups() && are_unknown() => Exposure::Lookup,
+                Some(_) => Exposure::Possible,
+                None => Exposure::None,
+            },
+            sharing: if outages.world.is_failing_back() { Sharing::Alone } else { self.connection.sharing() },
+            client: match self.connection.has_disconnected() {
+                true => Client::Gone,
+                false if self.is_overdue => Client::Overdue,
+                false => Client::Waiting,
+            },
+            age: self.age.elapsed(),
+            failing_for: self.failing.map_or(Duration::ZERO, |(_, since)| since.elapsed()),
+            idle_for,
+        }
+    }
+
+    /// Whether this region's outage is a long one, and the client has waited long enough, also in a queue.
+    fn is_hopeless(&self) -> bool {
+        self.route.host.connectivity() == Connectivity::Isolated
+            && (self.is_overdue || self.age.elapsed().max(self.connection.longest_wait()) >= RECONNECT)
+    }
+
+    /// A home region of the keys that has an outage, by this node's replica.
+    fn own_outage(&self, outages: &Outages<'_>) -> Option<RegionId> {
+        let needs_commits = self.is_write || self.connection.is_shared();
+        let mut homes = self.keys.iter().filter_map(|key| Some(self.replica(key)?.home));
+        homes.find(|home| outages.affect(*home, needs_commits))
     }
 }
