@@ -63,6 +63,10 @@ use tokio::{
 /// What a starting node is reported to wait for at first.
 const READING: &str = "loading its log and state";
 
+/// How long Redis clients wait in the backlog of a node that restarts, before they get `-LOADING`. A load balancer may not have
+/// noticed the restart.
+const LOADING_WAIT_MAX: Duration = Duration::from_secs(5);
+
 /// How long a corrupt node may take to stop in order before it restarts.
 const CORRUPT_STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -337,7 +341,7 @@ impl Running {
             // Its shards compare what they know; with other regions, those do that too.
             node.host.until_handover.spawn(RevocationSync(node.store.clone()));
         }
-        let number = identity.node.0;
+        let (number, is_restart) = (identity.node.0, identity.world != 0);
         let said_keys = config.other_regions.mint_keys();
         if let Some(said) = &said_keys {
             node.mint_keys.follow_secret(said.clone());
@@ -390,6 +394,14 @@ impl Running {
             ..RespOptions::default()
         };
         let resp = sojourn_resp::serve(listeners.resp, sessions, options, is_set(closing));
+        let host = node.host.clone();
+        let resp = async move {
+            let began = tokio::time::Instant::now();
+            while is_restart && host.agreed().is_none() && !host.is_stopping() && began.elapsed() < LOADING_WAIT_MAX {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+            resp.await;
+        };
         let (grpc, resp) = (tokio::spawn(grpc), tokio::spawn(resp));
         Ok(Self {
             name,

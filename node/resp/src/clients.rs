@@ -166,11 +166,16 @@ impl Client {
         self.command.store(u16::try_from(command).unwrap_or(u16::MAX), Relaxed);
     }
 
+    /// The time since its last request, or since it has connected.
+    pub fn idle_ms(&self) -> u64 {
+        millis(self.connected.elapsed()).saturating_sub(self.used_ms.load(Relaxed))
+    }
+
     /// Its line in `CLIENT LIST`, without a line break. `name_of` names the command with an index.
     pub fn line(&self, name_of: fn(usize) -> Option<&'static str>) -> String {
         let details = self.details.lock().clone();
         let age = self.connected.elapsed();
-        let idle_ms = (age.as_millis() as u64).saturating_sub(self.used_ms.load(Relaxed));
+        let idle_ms = self.idle_ms();
         let command = name_of(usize::from(self.command.load(Relaxed))).unwrap_or("NULL");
         let flags = [
             details.monitors.then_some('O'),

@@ -165,10 +165,26 @@ fn tune(stream: &TcpStream) {
 /// The default of Redis's `tcp-keepalive`.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(300);
 
+/// For how long a stopping node keeps busy connections: until a load balancer has seen two failed checks.
+const DRAIN_FOR: Duration = Duration::from_secs(5);
+
+/// A connection that is unused for so long is in its pool, where closing it fails no page.
+const IDLE_AFTER_MS: u64 = 500;
+
 async fn stop(server: &Arc<Server>, mut connections: JoinSet<()>) {
-    let stop = Arc::new(Push::Stop);
-    for client in server.clients.list() {
-        client.push(&stop);
+    let (stop, began) = (Arc::new(Push::Stop), tokio::time::Instant::now());
+    // The clients of a single node have nowhere else to go.
+    let drain_for = if server.backend.region().members.len() > 1 { DRAIN_FOR } else { Duration::ZERO };
+    let mut busy = server.clients.list();
+    loop {
+        busy.retain(|client| server.clients.find(client.id).is_some());
+        for client in busy.extract_if(.., |client| began.elapsed() >= drain_for || client.idle_ms() >= IDLE_AFTER_MS) {
+            client.push(&stop);
+        }
+        if busy.is_empty() {
+            break;
+        }
+        tokio::time::sleep(Duration::from_millis(IDLE_AFTER_MS / 5)).await;
     }
     let finished = async { while connections.join_next().await.is_some() {} };
     if tokio::time::timeout(server.options.stop_within, finished).await.is_err() {
