@@ -1,6 +1,6 @@
-//! Starts three regions of three nodes with automatic failover and the default lease.
+//! Starts three regions of three nodes with automatic failover.
 
-use super::scenario::{Fault, NODES_PER_REGION, Node, REGIONS, Scenario, seconds};
+use super::scenario::{Fault, LONG_LEASE, NODES_PER_REGION, Node, REGIONS, Scenario, seconds};
 use crate::{
     Plan,
     clock::Suspended,
@@ -21,12 +21,11 @@ use sojourn_consensus::peers::{
 use sojourn_core::{
     NamespaceId, NodeId, RegionId,
     control::{ControlCommand, FailoverMode},
-    lease::LEASE_MS_DEFAULT,
     minted_ids::MintKey,
     policy::Policy,
 };
 use sojourn_resp::{RespOptions, Server};
-use sojourn_storage::env::Life;
+use sojourn_storage::env::{Life, millis};
 use std::{
     collections::BTreeMap,
     net::{IpAddr, Ipv4Addr, SocketAddr},
@@ -34,10 +33,6 @@ use std::{
     time::Duration,
 };
 use tokio::{io::DuplexStream, time::sleep};
-
-/// The lease of [`Fault::ShorterLease`], before and after the change.
-const LONG_LEASE_MS: u64 = 10_000;
-pub const SHORT_LEASE_MS: u64 = LEASE_MS_DEFAULT;
 
 /// How much longer than the delay a frame may take.
 pub const JITTER: Duration = Duration::from_millis(2);
@@ -73,7 +68,7 @@ impl Node {
 impl Cluster {
     pub fn start(plan: &Plan, scenario: &Scenario, rng: &mut StdRng) -> Self {
         let (wan, consistency) = (SimulatedNetwork::with_window(WINDOW_FRAMES), scenario.consistency);
-        let lease_ms = if scenario.fault == Fault::ShorterLease { LONG_LEASE_MS } else { LEASE_MS_DEFAULT };
+        let lease_ms = millis(if scenario.fault == Fault::ShorterLease { LONG_LEASE } else { scenario.lease });
         let neighbour = |region: usize| {
             let entrances = Node::all_in(region).map(|node| node.id().0.to_string()).collect();
             (RegionId(region as u16), Neighbour { name: REGIONS[region].to_owned(), entrances })
@@ -89,8 +84,7 @@ impl Cluster {
                     failover: FailoverMode::Automatic,
                     lease_ms,
                     automatic_failback: true,
-                    // The contract has to know each key's home region.
-                    rehoming: false,
+                    rehoming: scenario.is_rehoming,
                     consistency,
                 },
                 old_stores: None,
@@ -179,7 +173,8 @@ impl Cluster {
             running.propose(ControlCommand::SetNamespace { name: namespace.name, over: None, policy }).await?.ok()?;
         }
         if scenario.fault == Fault::ShorterLease {
-            let shorten = ControlCommand::SetFailover { mode: FailoverMode::Automatic, lease_ms: SHORT_LEASE_MS };
+            let shorten =
+                ControlCommand::SetFailover { mode: FailoverMode::Automatic, lease_ms: millis(scenario.lease) };
             running.propose(shorten).await?.ok()?;
         }
         Some(())

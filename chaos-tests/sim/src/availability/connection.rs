@@ -1,7 +1,7 @@
 //! A Redis connection that pipelines, never retries, and has every reply judged.
 
 use super::{
-    Run, contract,
+    Run, changes, contract,
     request::{Home, Operation, Request},
     scenario::{NODES_PER_REGION, Node, seconds},
 };
@@ -13,8 +13,8 @@ use tokio::{
     sync::{mpsc, oneshot},
 };
 
-/// How long a client waits for the next reply before it connects to another node.
-const REPLY_TIMEOUT: Duration = seconds(12);
+/// How much longer than the deadline a client waits for the next reply before it connects to another node.
+const PATIENCE: Duration = seconds(3);
 
 /// The values in a reply, flattened; nil is the empty string.
 pub type Reply = Vec<String>;
@@ -27,7 +27,7 @@ struct Call {
 
 pub struct Connection {
     run: Arc<Run>,
-    region: usize,
+    pub region: usize,
     is_multiplexed: bool,
     /// The machine, and the queue of the task that talks to it.
     link: Mutex<(usize, Option<mpsc::UnboundedSender<Call>>)>,
@@ -90,7 +90,7 @@ impl Connection {
 async fn serve(run: Arc<Run>, mut stream: DuplexStream, mut calls: mpsc::UnboundedReceiver<Call>) {
     let (mut waiting, mut input, mut new) = (VecDeque::<Call>::new(), Vec::new(), Vec::new());
     let error = loop {
-        let due = waiting.front().map(|call| call.request.first_in_line + REPLY_TIMEOUT);
+        let due = waiting.front().map(|call| call.request.first_in_line + run.scenario.deadline() + PATIENCE);
         tokio::select! {
             biased;
             count = calls.recv_many(&mut new, usize::MAX) => {
@@ -133,7 +133,9 @@ pub fn check(run: &Run, request: Request, command: &str, result: &Result<Reply, 
     let details = format!("{command} on {} took {took:.2?} after {queued:.2?} in line: {result:?}", request.node);
     run.ledger.note(format_args!("{details}"));
     run.ledger.count(format!("requests judged: {:?}", request.operation));
-    if let Some(symptom) = contract::judge(&run.scenario, &request) {
+    // Looking at all nodes is too slow for every request.
+    let judge = |changes| contract::judge(&run.scenario, &request, changes);
+    if let Some(symptom) = judge(changes::LastChanges::default()).and_then(|_| judge(changes::look(run))) {
         run.report(symptom, details);
     }
 }

@@ -2,6 +2,7 @@
 //! `docs/testing.md` has the contract as a table.
 
 use super::{
+    changes::LastChanges,
     cluster::JITTER,
     finding::Symptom,
     request::{Exposure, Operation, Request},
@@ -28,6 +29,9 @@ const RENEWED_IN_TIME_MAX: Duration = Duration::from_millis(500);
 /// For how long writes are still sent to a region that has failed.
 const NOTICED: Duration = Duration::from_millis(1_300);
 
+/// The round trips of a move that a request meets, and of the way to its new home.
+const REHOMING: u32 = 3;
+
 /// The longest documented wait for the key leases of an unreachable region.
 const KEY_LEASES: Duration = Duration::from_millis(3_200);
 
@@ -37,7 +41,7 @@ const CATCH_UP: Duration = seconds(15);
 /// How soon after that it is local again.
 const FAILBACK: Duration = seconds(120);
 
-/// How long it has to be healthy first. The failback falls into the [`CATCH_UP`] after that.
+/// How long it has to be healthy first.
 const HOLD_OFF: Duration = seconds(30);
 
 /// The documented wait during a failback.
@@ -56,25 +60,78 @@ struct Allowance {
 
 const ANYTHING: Allowance = Allowance { round_trips: 0, wait: seconds(3_600), error: true };
 
-pub fn judge<'a>(scenario: &Scenario, request: &'a Request) -> Option<Symptom<'a>> {
+impl Allowance {
+    fn and(self, other: Self) -> Self {
+        Self {
+            round_trips: self.round_trips + other.round_trips,
+            wait: self.wait + other.wait,
+            error: self.error || other.error,
+        }
+    }
+}
+
+pub fn judge<'a>(scenario: &Scenario, request: &'a Request, changes: LastChanges) -> Option<Symptom<'a>> {
     let (exposure, outage) = (request.exposure(scenario), scenario.outage_before(request.ended));
     let round_trip = round_trip(scenario, request);
-    let allowed = outage.as_ref().map(|outage| allowance(scenario, request, exposure, outage)).unwrap_or_default();
+    let allowed = outage.as_ref().map(|outage| allowance(scenario, request, outage, changes)).unwrap_or_default();
+    let allowed = allowed.and(of_second_fault(scenario, request, changes)).and(of_rehoming(scenario, request));
     let work = LOCAL_WORK + if request.operation == Operation::Move { MOVE_COMMIT } else { Duration::ZERO };
     let budget = work + round_trip * (request.round_trips(scenario) + allowed.round_trips) + allowed.wait;
     if request.error.is_some() && !allowed.error || request.ended - request.first_in_line > budget {
         return Some(Symptom::Unserved(request, exposure));
     }
-    let election = if scenario.fault.is_of_one_node() { ELECTION } else { Duration::ZERO };
+    let loses_node = scenario.fault.is_of_one_node() || scenario.second_fault_at.is_some();
+    let election = if loses_node && follows(request, changes.leader) { ELECTION } else { Duration::ZERO };
     // A failback fails no request, so one that waits for it holds up those behind it.
-    let failback =
-        if outage.is_some_and(|outage| may_meet_failback(request, &outage)) { FAILBACK_WAIT } else { Duration::ZERO };
-    let is_blocked = request.first_in_line - request.sent > failback.max(BLOCKED_MAX + election + 4 * round_trip);
+    let meets_failback = outage.is_some_and(|outage| meets_failback(request, &outage, changes));
+    let failback = if meets_failback { FAILBACK_WAIT } else { Duration::ZERO };
+    let in_line = round_trip * (4 + REHOMING * u32::from(scenario.is_rehoming));
+    let is_blocked = request.first_in_line - request.sent > failback.max(BLOCKED_MAX + election + in_line);
     (is_blocked && request.is_multiplexed && exposure == Exposure::Unrelated).then_some(Symptom::BlockedConnection)
 }
 
-fn may_meet_failback(request: &Request, outage: &Range<Duration>) -> bool {
-    request.ended > outage.end + HOLD_OFF && request.sent < outage.end + CATCH_UP + HOLD_OFF
+/// Whether a request has met a change, or the key leases from before it.
+fn follows(request: &Request, change: Option<Duration>) -> bool {
+    change.is_some_and(|at| request.sent < at + KEY_LEASES)
+}
+
+fn meets_failback(request: &Request, outage: &Range<Duration>, changes: LastChanges) -> bool {
+    request.ended > outage.end + HOLD_OFF && follows(request, changes.primary)
+}
+
+/// Whether a request has failed rather than hold up the others of its connection.
+fn has_given_way(request: &Request) -> bool {
+    request.is_multiplexed && request.failed_with("CLUSTERDOWN")
+}
+
+fn of_rehoming(scenario: &Scenario, request: &Request) -> Allowance {
+    match request.may_be_rehomed(scenario) {
+        true => Allowance { round_trips: REHOMING + u32::from(scenario.is_ack_geo), wait: MOVE_COMMIT, error: false },
+        false => Allowance::default(),
+    }
+}
+
+/// While another region is in trouble, even a logout at home needs that of the second victim.
+fn of_second_fault(scenario: &Scenario, request: &Request, changes: LastChanges) -> Allowance {
+    let victim = scenario.second_victim();
+    let is_local = request.round_trips(scenario) == 0 && !request.may_use_replicas(scenario);
+    match scenario.second_fault_at.filter(|at| *at <= request.ended) {
+        Some(_) if request.node == victim => ANYTHING,
+        Some(at) if request.node.region == victim.region || !is_local => of_lost_node(scenario, request, at, changes),
+        Some(_) | None => Allowance::default(),
+    }
+}
+
+/// A new leader recalls the key leases of its predecessor, also when leaders are rebalanced later.
+fn of_lost_node(scenario: &Scenario, request: &Request, lost: Duration, changes: LastChanges) -> Allowance {
+    if !follows(request, changes.leader.max(Some(lost))) {
+        return Allowance::default();
+    }
+    // Until its replicas are fresh, it also looks up new keys.
+    let lookup = u32::from(request.operation == Operation::Login);
+    // A request that the change interrupts starts over.
+    let round_trips = 2 + lookup + request.round_trips(scenario);
+    Allowance { round_trips, wait: (lost + ELECTION).saturating_sub(request.first_in_line), error: false }
 }
 
 /// The longest WAN round trip while a request was in flight.
@@ -90,9 +147,10 @@ fn round_trip(scenario: &Scenario, request: &Request) -> Duration {
     }
 }
 
-fn allowance(scenario: &Scenario, request: &Request, exposure: Exposure, outage: &Range<Duration>) -> Allowance {
+fn allowance(scenario: &Scenario, request: &Request, outage: &Range<Duration>, changes: LastChanges) -> Allowance {
+    let exposure = request.exposure(scenario);
     let left_until = |time: Duration| time.saturating_sub(request.first_in_line);
-    match (scenario.fault, scenario.fault.failover_within()) {
+    match (scenario.fault, scenario.failover_within()) {
         // Replicas and read leases grow too old on the way, so what they answer otherwise is forwarded.
         (Fault::DelayJump, _) => {
             Allowance { round_trips: request.may_use_replicas(scenario).into(), ..Allowance::default() }
@@ -101,24 +159,21 @@ fn allowance(scenario: &Scenario, request: &Request, exposure: Exposure, outage:
         // A new leader or primary recalls all read leases.
         _ if exposure == Exposure::Unrelated => {
             let is_leased = request.operation == Operation::RepeatedRead && scenario.consistency == Consistency::Strong;
-            Allowance { round_trips: is_leased.into(), ..Allowance::default() }
+            let is_recalled = is_leased && follows(request, changes.leader.max(changes.primary));
+            Allowance { round_trips: is_recalled.into(), ..Allowance::default() }
         }
-        (Fault::NodeKilled | Fault::NodeFrozen, _) if request.node == scenario.victim => ANYTHING,
-        // A new leader recalls the key leases of its predecessor, also when leaders are rebalanced later.
-        (Fault::NodeKilled | Fault::NodeFrozen, _) => {
-            // Until its replicas are fresh, it also looks up new keys.
-            let lookup = u32::from(request.operation == Operation::Login);
-            // A request that the change interrupts starts over.
-            let round_trips = 2 + lookup + request.round_trips(scenario);
-            Allowance { round_trips, wait: left_until(outage.start + ELECTION), error: false }
+        (Fault::NodeKilled | Fault::NodeFrozen | Fault::NodeIsolated, _)
+            if request.node == scenario.victim && request.sent < outage.end + ELECTION =>
+        {
+            ANYTHING
         }
-        (_, Some(within)) => of_lost_region(scenario, request, exposure, (outage, within)),
+        (fault, _) if fault.is_of_one_node() => of_lost_node(scenario, request, outage.start, changes),
+        (_, Some(within)) => of_lost_region(scenario, request, changes, (outage, within)),
         (_brief, None) if request.sent > outage.end + ELECTION + KEY_LEASES => Allowance::default(),
         (_brief, None) => Allowance {
             round_trips: 2,
             wait: left_until(outage.end + ELECTION),
-            // A confirmation by another region is awaited for 1.5 s only.
-            error: request.failed_with("NOREPLICAS") || request.is_multiplexed && exposure != Exposure::Inside,
+            error: has_given_way(request) && exposure != Exposure::Inside,
         },
     }
 }
@@ -137,38 +192,40 @@ fn of_cut_link(scenario: &Scenario, request: &Request, outage: &Range<Duration>)
 fn of_lost_region(
     scenario: &Scenario,
     request: &Request,
-    exposure: Exposure,
+    changes: LastChanges,
     (outage, failover_within): (&Range<Duration>, Duration),
 ) -> Allowance {
     let (failed_over, caught_up) = (outage.start + failover_within, outage.end + CATCH_UP);
-    let is_failing_over = request.sent < failed_over;
+    let (is_failing_over, exposure) = (request.sent < failed_over, request.exposure(scenario));
+    // In `bounded`, lookups need all primaries.
+    let needs_successor = exposure == Exposure::Dependent || scenario.consistency == Consistency::Bounded;
     let left_until = |time: Duration| time.saturating_sub(request.first_in_line);
     match exposure {
         _ if request.sent > caught_up + FAILBACK => Allowance::default(),
         Exposure::Inside if request.sent < caught_up => ANYTHING,
-        _ if may_meet_failback(request, outage) => Allowance { round_trips: 2, wait: FAILBACK_WAIT, error: false },
+        _ if meets_failback(request, outage, changes) => {
+            Allowance { round_trips: 2, wait: FAILBACK_WAIT, error: false }
+        }
         // Its requests go to the acting primary, whose key leases it has to get or give up.
         Exposure::Inside => Allowance { round_trips: 2, ..Allowance::default() },
-        _ if is_failing_over && scenario.fault.is_partial() => ANYTHING,
         _ if is_failing_over => Allowance {
             round_trips: 1,
-            // In `bounded`, lookups need all primaries.
-            wait: if exposure == Exposure::Dependent || scenario.consistency == Consistency::Bounded {
-                (failed_over - request.sent).max(KEY_LEASES)
-            } else {
-                KEY_LEASES
+            wait: match needs_successor {
+                true => (failed_over - request.sent).clamp(KEY_LEASES, scenario.deadline()),
+                false => KEY_LEASES,
             },
-            error: request.is_multiplexed
+            error: has_given_way(request)
+                || needs_successor && request.ended - request.sent >= scenario.deadline()
                 || request.failed_with("no such key") && scenario.may_have_lost_writes(request.ended)
                 || exposure == Exposure::Dependent
-                    && request.sent < outage.start + NOTICED
+                    && (request.sent < outage.start + NOTICED || scenario.fault == Fault::Flapping)
                     && request.may_be_in_doubt(scenario),
         },
         // The successor has inherited key leases, and a region that flaps keeps getting new ones.
         _ if request.sent < failed_over + KEY_LEASES || scenario.fault == Fault::Flapping => {
             // A shared connection does not wait for a silent region.
             let may_meet_silence = scenario.fault == Fault::Flapping && exposure == Exposure::Coordinating;
-            Allowance { round_trips: 1, wait: KEY_LEASES, error: request.is_multiplexed && may_meet_silence }
+            Allowance { round_trips: 1, wait: KEY_LEASES, error: has_given_way(request) && may_meet_silence }
         }
         // The returning region is asked again, and its new leaders recall their predecessors' key leases.
         _ if request.ended > outage.end && request.sent < caught_up => {
@@ -196,6 +253,9 @@ mod tests {
             fault_at: seconds(10),
             heals: false,
             lasts: None,
+            lease: seconds(3),
+            is_rehoming: false,
+            second_fault_at: None,
             victim: Node { region: 1, machine: 0 },
             control_leader: Node::default(),
         }
@@ -208,7 +268,7 @@ mod tests {
             error: error.map(str::to_owned),
             ..Request::new(Operation::Read, Home::In(home), Node::default(), seconds(second))
         };
-        judge(&scenario(fault), &request).is_none()
+        judge(&scenario(fault), &request, LastChanges::default()).is_none()
     }
 
     #[test]
@@ -222,7 +282,11 @@ mod tests {
         let (waited, failed) = ((4_000, None), (1, Some("CLUSTERDOWN")));
         assert_eq!([0, 1, 2].map(|home| passes(Fault::RegionKilled, home, 11, waited)), [false, true, false]);
         assert!(!passes(Fault::RegionKilled, 1, 11, failed), "it has to wait");
-        assert_eq!([9, 24, 26].map(|second| passes(Fault::NoQuorum, 1, second, failed)), [false, true, false]);
+        assert_eq!(
+            [0, 11, 26].map(|second| passes(Fault::NoQuorum, 1, second, (9_000, failed.1))),
+            [false, true, false]
+        );
+        assert!(!passes(Fault::NoQuorum, 1, 11, failed), "it has to wait until its deadline");
     }
 
     #[test]
@@ -233,9 +297,10 @@ mod tests {
             judge(
                 &scenario(Fault::RegionReturns),
                 &Request { first_in_line: ended, ended, is_multiplexed: true, ..read },
+                LastChanges { primary: Some(seconds(63).min(ended)), leader: None },
             )
             .is_none()
         };
-        assert_eq!([(11, 3), (62, 3), (62, 5), (80, 3)].map(passes), [false, true, false, false]);
+        assert_eq!([(11, 3), (62, 3), (62, 5), (70, 3)].map(passes), [false, true, false, false]);
     }
 }

@@ -5,6 +5,7 @@ use super::{
     scenario::{DELAY_MAX, Fault, NODES_PER_REGION, Node, REGIONS, seconds},
 };
 use crate::{faults, world::End};
+use sojourn_core::NodeId;
 use std::{sync::Arc, time::Duration};
 use tokio::time::{sleep, sleep_until};
 
@@ -26,6 +27,15 @@ pub async fn inject(run: &Run) {
     }
 }
 
+pub async fn inject_second(run: &Run) {
+    let (Some(at), Node { region, machine }) = (run.scenario.second_fault_at, run.scenario.second_victim()) else {
+        return;
+    };
+    run.until(at).await;
+    run.ledger.note(format_args!("SECOND FAULT"));
+    run.cluster.regions[region].end(machine, End::Process);
+}
+
 async fn begin(run: &Run, until: Duration) {
     let Node { region, machine } = run.scenario.victim;
     let (region, machines) = (&run.cluster.regions[region], 0..NODES_PER_REGION);
@@ -35,6 +45,17 @@ async fn begin(run: &Run, until: Duration) {
             region.end(machine, End::Process);
         }
         Fault::NodeFrozen => region.stop(machine, true),
+        Fault::NodeIsolated => (1..NODES_PER_REGION).for_each(|steps| cut_local_link(run, steps)),
+        Fault::LocalLinkCut => cut_local_link(run, 1),
+        Fault::CannotReceive => {
+            let victim = run.scenario.victim.region;
+            (0..REGIONS.len()).filter(|other| *other != victim).for_each(|other| cut(run, other, victim));
+        }
+        Fault::SlowDisks => {
+            for machine in machines {
+                region.disk(machine).set_sync_delay(Some(Arc::new(|_| Box::pin(sleep(seconds(5))))));
+            }
+        }
         Fault::DelayJump => run.cluster.set_delay(DELAY_MAX),
         Fault::BriefPause | Fault::RegionFrozen => machines.for_each(|machine| region.stop(machine, true)),
         Fault::BriefPartition | Fault::RegionPartitioned => partition(run),
@@ -73,6 +94,14 @@ async fn begin(run: &Run, until: Duration) {
             }
         }
     }
+}
+
+/// Cuts the link between the victim and the node so many steps after it.
+fn cut_local_link(run: &Run, steps: usize) {
+    let Node { region, machine } = run.scenario.victim;
+    let [one, other] = [machine, (machine + steps) % NODES_PER_REGION].map(|machine| NodeId(machine as u64 + 1));
+    run.cluster.regions[region].network.hush(one, other, true);
+    run.cluster.regions[region].network.hush(other, one, true);
 }
 
 fn partition(run: &Run) {

@@ -1,13 +1,16 @@
-//! Checks that users are served: three regions of three nodes, Redis clients that never retry, and one fault or none.
+//! Checks that users are served: three regions of three nodes, Redis clients that never retry, and up to two faults.
 //!
 //! `scenario` draws a run from its seed, `cluster` starts the nodes, `faults` injects the fault, and `workload` sends requests over a
 //! `connection`. `contract` judges every reply, and `status` what operators are shown. Any finding fails the run.
 
+mod changes;
 mod cluster;
 mod connection;
 mod contract;
 mod faults;
 mod finding;
+#[cfg(test)]
+mod partial_failures;
 pub mod prove;
 mod request;
 mod scenario;
@@ -39,6 +42,7 @@ struct Run {
     ledger: Ledger,
     began: Instant,
     rng: Mutex<StdRng>,
+    changes: Mutex<changes::Changes>,
 }
 
 impl Run {
@@ -75,7 +79,7 @@ impl Run {
 /// Runs one plan on the calling thread's simulation.
 pub async fn play(plan: &Plan) -> Report {
     let mut rng = StdRng::seed_from_u64(plan.seed);
-    let scenario = Scenario::draw(plan.fault, &mut rng);
+    let scenario = Scenario::draw(plan.fault, &mut rng).with_variations(&mut rng);
     play_with(plan, scenario, rng, workload::run).await
 }
 
@@ -95,8 +99,21 @@ async fn play_with(
         scenario.control_leader = control_leader;
         ledger.note(format_args!("READY {scenario}"));
         ledger.count(format!("fault: {}", scenario.fault));
-        let run = Arc::new(Run { scenario, cluster, ledger: ledger.clone(), began: Instant::now(), rng: rng.into() });
-        futures::join!(faults::inject(&run), status::watch(&run), workload(&run));
+        let run = Arc::new(Run {
+            scenario,
+            cluster,
+            ledger: ledger.clone(),
+            began: Instant::now(),
+            rng: rng.into(),
+            changes: Mutex::default(),
+        });
+        futures::join!(
+            faults::inject(&run),
+            faults::inject_second(&run),
+            changes::watch(&run),
+            status::watch(&run),
+            workload(&run)
+        );
     } else {
         ledger.violation("progress", format!("the cluster is not ready after {READY_WITHIN:?} ({scenario})"));
     }

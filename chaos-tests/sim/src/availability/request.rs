@@ -100,6 +100,15 @@ impl Request {
         }
     }
 
+    /// Whether its key may have moved to a region that uses it, or be on its way there.
+    pub fn may_be_rehomed(&self, scenario: &Scenario) -> bool {
+        scenario.is_rehoming && (self.is_of_shared_key() || self.home != Home::In(self.node.region))
+    }
+
+    fn is_of_shared_key(&self) -> bool {
+        matches!(self.operation, Operation::SharedRead | Operation::SharedWrite | Operation::Script)
+    }
+
     /// Whether fresh replicas or read leases save it a round trip.
     pub fn may_use_replicas(&self, scenario: &Scenario) -> bool {
         matches!(self.operation, Operation::RepeatedRead | Operation::Login | Operation::Lookup)
@@ -110,7 +119,10 @@ impl Request {
         let victim = scenario.victim.region;
         if self.node.region == victim {
             Exposure::Inside
-        } else if self.home == Home::In(victim) || self.home == Home::Anywhere {
+        } else if self.home == Home::In(victim)
+            || self.home == Home::Anywhere
+            || scenario.is_rehoming && self.is_of_shared_key()
+        {
             Exposure::Dependent
         } else if matches!(
             self.operation,

@@ -2,7 +2,7 @@
 
 use clap::ValueEnum;
 use rand::{Rng, rngs::StdRng};
-use sojourn_core::policy::Consistency;
+use sojourn_core::{lease::LEASE_MS_DEFAULT, policy::Consistency};
 use std::{fmt, ops::Range, time::Duration};
 
 pub const REGIONS: [&str; 3] = ["na", "eu", "apac"];
@@ -10,6 +10,11 @@ pub const NODES_PER_REGION: usize = 3;
 
 /// The longest one-way delay that is supported.
 pub const DELAY_MAX: Duration = Duration::from_millis(400);
+
+pub const DEFAULT_LEASE: Duration = Duration::from_millis(LEASE_MS_DEFAULT);
+
+/// That of upgraded clusters.
+pub const LONG_LEASE: Duration = seconds(10);
 
 pub const fn seconds(count: u64) -> Duration {
     Duration::from_secs(count)
@@ -54,25 +59,34 @@ pub enum Fault {
     LinkCutOneWay,
     /// The same link is cut and healed every few seconds.
     LinkFlapping,
+    /// One node loses the others of its region, but not the other regions.
+    NodeIsolated,
+    /// The link between two nodes of a region is cut.
+    LocalLinkCut,
+    /// A region can send, but receives nothing.
+    CannotReceive,
+    /// Each sync in a region takes 5 s.
+    SlowDisks,
 }
 
 impl Fault {
-    /// How soon the region has to be failed over; `None` if it must not be.
-    pub fn failover_within(self) -> Option<Duration> {
+    /// How soon the region has to be failed over with the default lease; `None` if it must not be.
+    fn failover_within(self) -> Option<Duration> {
         match self {
             Self::None | Self::NodeKilled | Self::NodeFrozen | Self::DelayJump => None,
-            Self::BriefPause | Self::BriefPartition => None,
+            Self::BriefPause | Self::BriefPartition | Self::NodeIsolated | Self::LocalLinkCut => None,
             Self::LinkCut | Self::LinkCutOneWay | Self::LinkFlapping => None,
             Self::RegionKilled | Self::RegionFrozen | Self::RegionPartitioned => Some(seconds(5)),
             Self::RegionReturns | Self::SecondDeath | Self::ShorterLease => Some(seconds(5)),
-            Self::NoQuorum | Self::StalledDisks => Some(seconds(15)),
+            Self::CannotReceive => Some(seconds(8)),
+            Self::NoQuorum | Self::StalledDisks | Self::SlowDisks => Some(seconds(15)),
             Self::Flapping => Some(seconds(60)),
         }
     }
 
     /// Whether the region still answers, at least at times, but cannot be used.
     pub fn is_partial(self) -> bool {
-        matches!(self, Self::NoQuorum | Self::StalledDisks | Self::Flapping)
+        matches!(self, Self::NoQuorum | Self::StalledDisks | Self::SlowDisks | Self::CannotReceive | Self::Flapping)
     }
 
     pub fn is_of_one_link(self) -> bool {
@@ -80,7 +94,7 @@ impl Fault {
     }
 
     pub fn is_of_one_node(self) -> bool {
-        matches!(self, Self::NodeKilled | Self::NodeFrozen)
+        matches!(self, Self::NodeKilled | Self::NodeFrozen | Self::NodeIsolated | Self::LocalLinkCut)
     }
 }
 
@@ -109,8 +123,12 @@ pub struct Scenario {
     /// Between regions, one way.
     pub delay: Duration,
     pub shards: u32,
+    pub lease: Duration,
+    pub is_rehoming: bool,
     pub fault: Fault,
     pub fault_at: Duration,
+    /// When [`Self::second_victim`] is killed, if it is.
+    pub second_fault_at: Option<Duration>,
     /// Whether a lasting fault ends before the run does.
     pub heals: bool,
     /// How long the fault lasts, if a script decides that.
@@ -143,9 +161,45 @@ impl Scenario {
             fault_at: Duration::from_millis(rng.random_range(8_000..12_000)),
             heals: rng.random(),
             lasts: None,
+            lease: DEFAULT_LEASE,
+            is_rehoming: false,
+            second_fault_at: None,
             victim: Node { region: rng.random_range(0..REGIONS.len()), machine: rng.random_range(0..NODES_PER_REGION) },
             control_leader: Node::default(),
         }
+    }
+
+    /// Draws what scripted runs do not expect.
+    pub fn with_variations(self, rng: &mut StdRng) -> Self {
+        // The timelines of these assume the default.
+        let is_lease_fixed = matches!(self.fault, Fault::Flapping | Fault::SecondDeath | Fault::ShorterLease);
+        let second_fault_at = self.fault_at - seconds(3) + Duration::from_millis(rng.random_range(0..12_000));
+        Self {
+            lease: if rng.random_ratio(1, 4) && !is_lease_fixed { LONG_LEASE } else { DEFAULT_LEASE },
+            is_rehoming: rng.random_ratio(1, 3),
+            second_fault_at: rng.random_ratio(1, 5).then_some(second_fault_at),
+            ..self
+        }
+    }
+
+    /// How soon the victim's region has to be failed over; `None` if it must not be.
+    pub fn failover_within(&self) -> Option<Duration> {
+        // A region whose disks stall keeps its lease while it is judged.
+        let leases = if matches!(self.fault, Fault::StalledDisks | Fault::SlowDisks) { 2.1 } else { 1.1 };
+        let within = self.fault.failover_within()? + (self.lease - DEFAULT_LEASE).mul_f64(leases);
+        // The second victim may lead a shard of the successor, or the control group.
+        let meets_second = self.second_fault_at.is_some_and(|at| at < self.fault_at + within);
+        Some(within + if meets_second { seconds(3) } else { Duration::ZERO })
+    }
+
+    /// The documented deadline of a request.
+    pub fn deadline(&self) -> Duration {
+        self.lease + seconds(6)
+    }
+
+    /// A node of the region that is neither the victim's nor [`Self::healthy_region`].
+    pub fn second_victim(&self) -> Node {
+        Node { region: (self.victim.region + 2) % REGIONS.len(), ..self.victim }
     }
 
     /// When the fault is active, and when the workload ends, in seconds after `fault_at`.
@@ -154,6 +208,7 @@ impl Scenario {
         match self.fault {
             Fault::None => (&[], 50),
             Fault::NodeKilled | Fault::NodeFrozen => (&[(0, NEVER)], 25),
+            Fault::NodeIsolated | Fault::LocalLinkCut => (&[(0, 20)], 25),
             Fault::DelayJump | Fault::LinkCut | Fault::LinkCutOneWay => (&[(0, 20)], 25),
             Fault::BriefPause | Fault::BriefPartition => (&[(0, 2)], 15),
             Fault::Flapping | Fault::LinkFlapping => (&[(0, 70)], 70),
@@ -199,6 +254,8 @@ impl fmt::Display for Scenario {
         write!(
             f,
             "{fault} of {victim} at {fault_at:.2?}; {consistency:?}, ack {ack}, {delay:?}, leader {control_leader}"
-        )
+        )?;
+        write!(f, ", lease {:?}{}", self.lease, if self.is_rehoming { ", rehoming" } else { "" })?;
+        self.second_fault_at.map_or(Ok(()), |at| write!(f, "; {} killed at {at:.2?}", self.second_victim()))
     }
 }

@@ -201,18 +201,34 @@ async fn a_save_outlives_the_deadline_that_the_successor_knows() {
 #[tokio::test(start_paused = true)]
 async fn a_waiting_save_does_not_undo_a_later_logout() {
     cut_off(seconds(6), async |run| {
-        let send_at = async |after_ms, command: String| {
-            run.until(run.scenario.fault_at + Duration::from_millis(after_ms)).await;
-            User::new(run).try_send(&command).await
+        let user = async |(key, save): (u64, &str)| {
+            let at = |ms| run.until(run.scenario.fault_at + Duration::from_millis(ms));
+            let (page, other, save) = (User::new(run), User::new(run), save.replace('$', &key.to_string()));
+            page.send(&format!("SET {key} alice EX 3600")).await;
+            let saving = async {
+                at(3_500 + 7 * key).await;
+                for pipeline in save.split('|') {
+                    join_all(pipeline.split(';').map(|command| page.try_send(command))).await;
+                }
+            };
+            let logout = async {
+                at(5_300 + 13 * key).await;
+                assert_eq!(other.send(&format!("DEL {key}")).await, "1");
+            };
+            futures::join!(saving, logout);
+            assert_eq!(other.send(&format!("EXISTS {key}")).await, "0", "{save}");
+            assert_eq!(other.send(&format!("SET {key} anonymous")).await, "OK", "whoever has deleted it may reuse it");
         };
-        let user = async |key: u64| {
-            User::new(run).send(&format!("SET {key} alice EX 3600")).await;
-            let save = send_at(3_500 + 7 * key, format!("SET {key} alice EX 3600"));
-            let (_, logout) = futures::join!(save, send_at(5_500 + 13 * key, format!("DEL {key}")));
-            assert_eq!(logout.as_deref(), Some("1"));
-            assert_eq!(User::new(run).send(&format!("GET {key}")).await, "");
-        };
-        join_all((0..12).map(user)).await;
+        // `;` separates the commands of a pipeline, and `|` waits for their replies.
+        let saves = [
+            "SET $ alice EX 3600",
+            "EVAL return(redis.call('set',KEYS[1],'alice')) 1 $",
+            "GET $;SET $ alice",
+            "GET $|SET $ alice",
+            "GET other;MULTI;SET $ alice;EXEC",
+            "MULTI;DEL $;HSET $ user alice;EXEC",
+        ];
+        join_all((0..).zip(saves.repeat(6)).map(user)).await;
     })
     .await;
 }

@@ -2,7 +2,6 @@
 
 use super::{
     Run,
-    cluster::SHORT_LEASE_MS,
     finding::Symptom,
     scenario::{Fault, Node, REGIONS, seconds},
 };
@@ -27,7 +26,7 @@ pub async fn watch(run: &Run) -> Option<()> {
         let active_for = outage.map_or(Duration::ZERO, |outage| asked - outage.start);
         for region in Regions::new(REGIONS[here], view.here, Some(&view)).regions {
             let is_victim = usize::from(region.id) == run.scenario.victim.region && run.now() >= run.scenario.fault_at;
-            let symptom = match run.scenario.fault.failover_within().filter(|_| is_victim) {
+            let symptom = match run.scenario.failover_within().filter(|_| is_victim) {
                 Some(within) => of_lost_region(run.scenario.fault, &region, active_for, within),
                 None => of_healthy_region(run, &region),
             };
@@ -45,7 +44,8 @@ pub async fn watch(run: &Run) -> Option<()> {
 }
 
 fn of_healthy_region<'a>(run: &Run, region: &'a RegionStatus) -> Option<Symptom<'a>> {
-    let mut changes = run.scenario.outages().flat_map(|outage| [outage.start, outage.end]);
+    let mut changes =
+        run.scenario.outages().flat_map(|outage| [outage.start, outage.end]).chain(run.scenario.second_fault_at);
     let may_be_electing =
         run.scenario.fault == Fault::Flapping || changes.any(|at| (at..at + CONTROL_ELECTION).contains(&run.now()));
     match region.state() {
@@ -61,21 +61,21 @@ fn of_lost_region(fault: Fault, region: &RegionStatus, active_for: Duration, wit
         return None;
     }
     let is_heard = region.silent_ms.is_some_and(|ms| Duration::from_millis(ms) + seconds(2) < active_for);
-    let is_overdue = fault == Fault::ShorterLease && active_for > Duration::from_millis(2 * SHORT_LEASE_MS);
     match region.state() {
         // It does come back for moments.
         "returning" if fault == Fault::Flapping => None,
         state @ ("serving" | "returning") => Some(Symptom::WrongStatus(state)),
-        "unreachable" if is_overdue => Some(Symptom::LeaseOverrun),
+        "unreachable" if fault == Fault::ShorterLease => Some(Symptom::LeaseOverrun),
         _ => (is_heard && !fault.is_partial()).then_some(Symptom::WrongReachability),
     }
 }
 
 fn check_voters(run: &Run, figures: &Figures, active_for: Duration) {
     let (scenario, victim) = (&run.scenario, run.scenario.victim.id());
+    let second = scenario.second_fault_at.filter(|at| *at < run.now()).map(|_| scenario.second_victim().id());
     let is_wrong = match scenario.outage_before(run.now()) {
-        None => !figures.silent_voters.is_empty(),
-        Some(_) if scenario.fault.is_of_one_node() && active_for > NOTICED_WITHIN => {
+        None => figures.silent_voters.iter().any(|voter| Some(*voter) != second),
+        Some(_) if matches!(scenario.fault, Fault::NodeKilled | Fault::NodeFrozen) && active_for > NOTICED_WITHIN => {
             figures.voters.contains(&victim) && !figures.silent_voters.contains(&victim)
         }
         Some(_) => false,

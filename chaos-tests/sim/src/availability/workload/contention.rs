@@ -74,7 +74,8 @@ async fn limited_client(run: &Arc<Run>, region: usize, home: usize, calls: &Mute
         let Some(count) = connection.send_words(Operation::Script, Home::In(home), words).await.map(number) else {
             continue;
         };
-        let may_repeat = home == run.scenario.victim.region && run.scenario.may_have_lost_writes(run.now());
+        let may_repeat = (home == run.scenario.victim.region || run.scenario.is_rehoming)
+            && run.scenario.may_have_lost_writes(run.now());
         let mut calls = calls.lock();
         if count > calls.sent || !calls.counts.insert(count) && !may_repeat {
             run.report(Symptom::WrongCount, format!("{count} after {} calls", calls.sent));

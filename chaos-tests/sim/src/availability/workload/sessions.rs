@@ -59,7 +59,9 @@ async fn user(run: &Arc<Run>, connection: &Connection, home: usize, key: String)
             1 => drop(connection.send(Operation::Write, Home::In(home), &format!("EXPIRE {key} 3600")).await),
             _ => {
                 let read = connection.send(Operation::Read, Home::In(home), &format!("GET {key}")).await.map(number);
-                let may_be_older = home == run.scenario.victim.region && run.scenario.may_have_lost_writes(run.now());
+                let homes = [home, if run.scenario.is_rehoming { connection.region } else { home }];
+                let may_be_older =
+                    homes.contains(&run.scenario.victim.region) && run.scenario.may_have_lost_writes(run.now());
                 let is_right = |read| read == acknowledged || in_doubt.contains(&read) || may_be_older && read >= 0;
                 if !read.is_none_or(is_right) {
                     run.report(Symptom::LostWrite, format!("{key} is {read:?} after save {acknowledged}"));

@@ -1,0 +1,59 @@
+//! Failures of a part of a region, and failovers that take longer than usual. The contract judges each reply too.
+
+use super::{
+    connection::Connection,
+    request::{Home, Operation},
+    scenario::{Node, seconds},
+    scripted::play_script,
+    *,
+};
+use futures::future::join_all;
+
+/// A user of the faulty region arrives elsewhere every half second, and so does a new one. None gets an error.
+async fn others_serve_everybody(run: &Arc<Run>) {
+    let (home, visited) = (run.scenario.victim.region, run.scenario.healthy_region());
+    let user = async |number: u32| {
+        Connection::new(run, home).send(Operation::Login, Home::In(home), &format!("SET {number} 1")).await?;
+        run.until(run.scenario.fault_at + number * Duration::from_millis(500)).await;
+        let [traveller, visitor] = [(); 2].map(|()| Connection::new(run, visited));
+        let read = traveller.send(Operation::Read, Home::In(home), &format!("GET {number}"));
+        visitor.send(Operation::Create, Home::In(visited), &format!("SET new{number} 1 NX")).await?;
+        read.await.map(|reply| reply.concat())
+    };
+    assert_eq!(join_all((0..24).map(user)).await, vec![Some("1".to_owned()); 24]);
+}
+
+fn briefly(scenario: &mut Scenario) {
+    (scenario.lasts, scenario.delay) = (Some(seconds(15)), Duration::from_millis(80));
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_wait_for_the_failover_of_a_region_that_cannot_receive() {
+    play_script(Fault::CannotReceive, briefly, others_serve_everybody).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_wait_through_a_long_lease() {
+    let configure = |scenario: &mut Scenario| (scenario.lasts, scenario.lease) = (Some(seconds(15)), seconds(10));
+    play_script(Fault::RegionKilled, configure, others_serve_everybody).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_isolated_node_leaves_service_until_it_has_peers_again() {
+    let readiness = async |run: &Run| {
+        for (second, isolated) in [(2, vec![run.scenario.victim]), (14, vec![run.scenario.victim]), (18, vec![])] {
+            run.until(run.scenario.fault_at + seconds(second)).await;
+            let is_isolated = |node: &Node| run.cluster.running(*node).expect("up").node.host.health.is_isolated();
+            assert_eq!(Vec::from_iter(Node::all().filter(is_isolated)), isolated, "after {second} s");
+        }
+    };
+    // Each node leads one shard.
+    let configure = |scenario: &mut Scenario| {
+        briefly(scenario);
+        scenario.shards = 3;
+    };
+    play_script(Fault::NodeIsolated, configure, async |run| {
+        futures::join!(readiness(run), others_serve_everybody(run));
+    })
+    .await;
+}
