@@ -17,7 +17,10 @@ use sojourn_cluster::{
 };
 use sojourn_consensus::{
     certificates::Certificates,
-    peers::{ConnectOptions, Identity, PeersServer, Roster, Rpc, RpcOptions, TcpEnquiry, TcpNetwork},
+    peers::{
+        ConnectOptions, Identity, PeersServer, Roster, Rpc, RpcOptions, TcpEnquiry, TcpNetwork,
+        links::{LinkOptions, Scope},
+    },
 };
 use sojourn_core::{
     NodeId,
@@ -94,7 +97,8 @@ pub async fn identify_and_connect(
     let region_name = settled.as_ref().map_or(&config.region.1, |identity| &identity.region_name).clone();
     let caller = Identity { region: region_name, node, disk };
     let network = Arc::new(TcpNetwork::new(caller.clone(), roster.clone(), calling));
-    let rpc = Rpc::new(env.clone(), network, RpcOptions::default());
+    let links = LinkOptions { scope: Scope::Local, may_relay: true, health: roster.links.clone() };
+    let rpc = Rpc::over_links(env.clone(), network, RpcOptions::default(), links);
     rpc.serve(Arc::new(NotJoinedYet));
     // Nodes must be able to reach each other while they start.
     let peers_server = PeersServer::new(caller.clone(), roster.clone(), rpc.receiver());

@@ -12,8 +12,10 @@ use sojourn_cluster::{
 };
 use sojourn_consensus::peers::{
     Rpc, RpcOptions,
+    links::{LinkOptions, Scope},
     simulated::{Living, SimulatedNetwork},
 };
+use sojourn_core::Bug;
 use sojourn_storage::{
     env::{Env, Life, Random, Spawn, Work, tasks},
     log::{Log, LogOptions, OpenError},
@@ -94,7 +96,14 @@ pub(super) async fn open(parts: Parts) -> Result<(RegionNode, Option<Joined>), N
         let identity = enter(&env, &options, &seat, &network, &log).await?;
         (options.node, options.disk) = (identity.node, identity.disk);
     }
-    let rpc = Rpc::new(env.clone(), Arc::new(network.node(options.node)), rpc);
+    let direct = Arc::new(network.node(options.node));
+    // A region must be safe without the link layer too, as it runs until an upgrade is finalized.
+    let rpc = if env.planted_bugs.has(Bug::NoDetours) {
+        Rpc::new(env.clone(), direct, rpc)
+    } else {
+        let links = LinkOptions { scope: Scope::Local, may_relay: true, health: Arc::default() };
+        Rpc::over_links(env.clone(), direct, rpc, links)
+    };
     rpc.serve(Arc::new(NotJoinedYet));
     network.attach(options.node, Some(Arc::new(Living { life: life.clone(), receiver: rpc.receiver() })));
     let gate = seat.gate(&env, options.node, &life, rpc.receiver());

@@ -100,7 +100,8 @@ fn attach(host: Host, hub: &Namespace) -> anyhow::Result<Namespace> {
     namespace.run(|| {
         ip(&format!("address add {address} dev uplink"))?;
         ip("link set uplink up")?;
-        ip(&format!("route add 10.0.0.0/8 via {HUB} dev uplink onlink congctl cubic"))
+        // Locked, or nodes would choose BBR, which not every kernel offers.
+        ip(&format!("route add 10.0.0.0/8 via {HUB} dev uplink onlink congctl lock cubic"))
     })?;
     Ok(namespace)
 }

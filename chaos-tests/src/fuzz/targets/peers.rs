@@ -15,9 +15,9 @@ use sojourn_cluster::rpc::{
 };
 use sojourn_consensus::{
     peers::{
-        Greeting, detours,
+        Greeting,
         frame::{self, Kind, Message},
-        read_message, take_frame,
+        links, read_message, take_frame,
     },
     raft::{LogEntry, LogId, PieceHead, Types, Vote, decode_append, decode_entry, encode_entry, service},
     shard::WriteBatch,
@@ -75,20 +75,25 @@ const CALLS_MAX: usize = 16;
 
 /// Frames with an answer and a call.
 fn detours() -> Corpus {
-    let frame = detours::Message::Frame { number: 7, frame: Bytes::from_static(b"more") }.to_frame();
+    let frame = links::Message::Frame { number: 7, frame: Bytes::from_static(b"more") }.to_frame();
     let messages = [
-        detours::Message::Probe { sent_ms: 5 },
-        detours::Message::Answer { sent_ms: 5, received: [1, 2] },
-        detours::Message::PassOn { to: NodeId(3), frame: frame.clone() },
-        detours::Message::Passed { from: NodeId(3), frame: frame.clone() },
+        links::Message::Probe { sent_ms: 5, is_padded: false },
+        links::Message::Packet {
+            received: [1, 2],
+            delay_ms: 3,
+            segment: Some(links::Segment::whole(7, frame.clone())),
+        },
+        links::Message::Answer { sent_ms: 5, received: [1, 2] },
+        links::Message::PassOn { to: NodeId(3), frame: frame.clone() },
+        links::Message::Passed { from: NodeId(3), frame: frame.clone() },
     ];
-    let frames = messages.iter().map(detours::Message::to_frame).chain([frame]);
+    let frames = messages.iter().map(links::Message::to_frame).chain([frame]);
     Corpus { inputs: frames.map(Vec::from).collect(), words: &[] }
 }
 
 fn take_detour(input: &[u8]) -> bool {
-    let Some(message) = detours::Message::of(&Bytes::copy_from_slice(input)) else { return false };
-    assert!(detours::Message::of(&message.to_frame()) == Some(message), "a message is not read as it was written");
+    let Some(message) = links::Message::of(&Bytes::copy_from_slice(input)) else { return false };
+    assert!(links::Message::of(&message.to_frame()) == Some(message), "a message is not read as it was written");
     true
 }
 

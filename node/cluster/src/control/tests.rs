@@ -8,6 +8,7 @@ mod drain;
 mod failback;
 mod failover;
 mod founding_anew;
+mod network;
 
 use super::{Answer, Question, *};
 use crate::{

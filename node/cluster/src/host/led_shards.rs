@@ -7,6 +7,7 @@ use crate::shards::{
     staleness::{Lag, Staleness},
 };
 use sojourn_consensus::{
+    peers::LinkHealth,
     raft::{Agreed, NotTransferred, RunningGroup},
     shard::{Sessions, WriteBatch, WriteError},
 };
@@ -119,6 +120,11 @@ impl Host {
     pub fn stream_lags(&self) -> Vec<(ShardId, Lag)> {
         let led = self.shards.all().into_iter().filter_map(|(shard, held)| Some((shard, held.updated_staleness()?)));
         led.flat_map(|(shard, copies)| copies.lags().into_iter().map(move |lag| (shard, lag))).collect()
+    }
+
+    /// The links to the other nodes of this region.
+    pub fn local_links(&self) -> Option<&LinkHealth> {
+        self.peers.rpc.links()
     }
 
     /// The tombstones of the shards that this node leads.

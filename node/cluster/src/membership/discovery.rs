@@ -1,6 +1,7 @@
 //! Discovers the nodes and shard leaders of the other regions. If a region does not answer, third regions relay the question:
 //! without its nodes, no other call could be relayed there.
 
+use super::Membership;
 use crate::{
     controller::{Controller, ControllerGroup, Next, Schedule, StepResult},
     host::Host,
@@ -34,6 +35,14 @@ pub(crate) struct Discovery {
     pub peers: Peers,
 }
 
+impl Membership {
+    pub(crate) fn serve_remote(self: &Arc<Self>, handlers: &mut Handlers) {
+        handlers.on(remote::OWN_LOCATION, self, |membership, (), reply| {
+            reply.send(&membership.whereabouts(&membership.host.region()))
+        });
+    }
+}
+
 impl Discovery {
     pub fn serve_remote(&self, handlers: &mut Handlers) {
         handlers.spawn(remote::LOCATION, self, |discovery, region| async move {
@@ -48,6 +57,20 @@ impl Discovery {
             controllers: controllers.clone(),
             started: BTreeSet::new(),
         });
+    }
+
+    /// Asks a region, on new connections only if an open one brings no answer. Returns whether it gave a valid one.
+    async fn ask(&self, region: RegionId) -> bool {
+        let (directory, ours) = (&self.directory, self.host.region());
+        let nodes = directory.nodes_for(region, Slot::default()).into_iter();
+        let latest = nodes.filter_map(|node| Some((self.peers.rpc.link(node)?.answered, node))).max();
+        if let Some((_, node)) = latest.filter(|(answered, _)| answered.elapsed() < ASK_EVERY)
+            && self.peers.supports(remote::OWN_LOCATION)
+            && let Ok(location) = self.peers.call(remote::OWN_LOCATION, node, &(), directory.scale(OVERDUE)).await
+        {
+            return directory.believe(region, "(an open connection)", location, &ours);
+        }
+        directory.ask(region, &*self.enquiry, &ours).await
     }
 
     /// Has one node of each third region ask. Returns whether one of them got a valid answer.
@@ -71,9 +94,8 @@ impl Discovery {
 
     /// Asks a region now, for a node that cannot: what was heard earlier would make a lost region seem alive.
     pub async fn ask_for_another(&self, region: RegionId) -> Option<RegionLocation> {
-        let (directory, ours) = (&self.directory, self.host.region());
-        let has_answered = timeout(ASK_OTHERS_TIMEOUT, directory.ask(region, &*self.enquiry, &ours)).await.ok()?;
-        directory.location(region).filter(|_| has_answered).map(Arc::unwrap_or_clone)
+        let has_answered = timeout(ASK_OTHERS_TIMEOUT, self.ask(region)).await.ok()?;
+        self.directory.location(region).filter(|_| has_answered).map(Arc::unwrap_or_clone)
     }
 }
 
@@ -118,8 +140,8 @@ impl Controller for DirectDiscovery {
     }
 
     async fn step(&mut self) -> StepResult {
-        let Discovery { host, directory, enquiry, .. } = &self.discovery;
-        if directory.ask(self.region, &**enquiry, &host.region()).await {
+        let Discovery { host, directory, .. } = &self.discovery;
+        if self.discovery.ask(self.region).await {
             directory.note_heard(self.region, host.env.clock.boot());
             *self.due.lock() = Instant::now() + ASK_EVERY;
         } else {

@@ -143,7 +143,7 @@ impl Membership {
         })
     }
 
-    fn whereabouts(&self, region: &RegionState) -> RegionLocation {
+    pub(super) fn whereabouts(&self, region: &RegionState) -> RegionLocation {
         let nodes = region.members.iter().map(|(id, member)| (*id, member.addresses.peers.clone())).collect();
         let slots = region.slots.ranges().into_iter();
         let slots = slots.filter_map(|(first, last, shard)| Some(((Slot::new(first)?, Slot::new(last)?), shard)));

@@ -27,7 +27,7 @@ use sojourn_consensus::{
     peers::{
         ConnectOptions, Enquiry, Inbound, Network, Receiver, RemoteIdentity, RemoteRoster, Rpc, RpcOptions, TcpNetwork,
         Traffic,
-        detours::{Detours, Message},
+        links::{LinkOptions, Message, Scope},
     },
     trace::Tracer,
 };
@@ -69,12 +69,11 @@ impl WorldConnector {
     ) -> Self {
         let names = neighbours.iter().map(|(id, neighbour)| (*id, neighbour.name.clone())).collect();
         let roster = Arc::new(RemoteRoster::new(names));
-        let direct = network(roster.clone());
-        let detours = (neighbours.len() > 1 && !env.planted_bugs.has(Bug::NoDetours))
-            .then(|| Detours::new(env.clone(), direct.clone(), roster.clone()));
-        let network = detours.clone().map_or(direct, |detours| Arc::new(detours));
-        let rpc = Rpc::new(env.clone(), network, RpcOptions { page_bytes: bounds.part_bytes, ..RpcOptions::default() });
-        let receiver = detours.map_or(rpc.receiver(), |detours| detours.receiver(rpc.receiver()));
+        let may_relay = !env.planted_bugs.has(Bug::NoDetours);
+        let links = LinkOptions { scope: Scope::Remote, may_relay, health: roster.links.clone() };
+        let options = RpcOptions { page_bytes: bounds.part_bytes, ..RpcOptions::default() };
+        let rpc = Rpc::over_links(env.clone(), network(roster.clone()), options, links);
+        let receiver = rpc.receiver();
         Self {
             neighbours,
             roster,
@@ -135,6 +134,7 @@ impl WorldConnector {
         Box::pin(async move {
             let RegionNode { host, store, storage, reporter, .. } = &node;
             let (world, peers) = (host.founded().await, self.peers(&node));
+            self.rpc.follow_format(host.written());
             let (region, region_name, number) = host.identity();
             self.roster.introduce(RemoteIdentity { world, region: region.0, region_name, node: number.0 });
             let followers = Arc::new(Followers::default());
@@ -203,6 +203,7 @@ impl WorldConnector {
     fn handlers(&self, node: &RegionNode, control: Control) -> Handlers {
         let mut handlers = Handlers::new(node.host.written().clone());
         node.metadata.serve_remote(&mut handlers);
+        node.membership.serve_remote(&mut handlers);
         node.reporter.serve_remote(&mut handlers);
         node.codec.serve_remote(&mut handlers);
         node.mint_keys.serve_remote(&mut handlers);

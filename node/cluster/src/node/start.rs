@@ -74,6 +74,7 @@ impl RegionNode {
         let storage = Storage::open(&env, &options.storage)?;
         let clocks = Arc::new(Clocks::new(env.clock.clone(), clock.clone(), options.proposer.written.clone()));
         let (inbox, services) = (Arc::<RaftServer>::default(), Arc::<Services>::default());
+        rpc.follow_format(&options.proposer.written);
         rpc.serve(Arc::new(LocalServer::new(inbox.clone(), &clocks, options.proposer.written.clone(), &services)));
         let parts = group_parts(&env, &log, &rpc, &storage, &options, SYSTEM_GROUP);
         let agreed = Arc::new(Agreed::in_format(options.proposer.written.clone()));

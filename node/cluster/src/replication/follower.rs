@@ -40,13 +40,13 @@ use std::{
 };
 use tokio::{
     sync::mpsc,
-    time::{Instant, MissedTickBehavior, interval, interval_at, timeout, timeout_at},
+    time::{Instant, MissedTickBehavior, interval_at, timeout, timeout_at},
 };
 
 /// How often a follower sends a tick, which asks the source how far it is.
 const TICK_EVERY: Duration = Duration::from_millis(250);
 
-/// After this time without a batch, the follower looks for the source's leader again.
+/// After this time without a batch or other bulk data, the follower looks for the source's leader again.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 /// The pause before a source is followed again after an error.
@@ -59,7 +59,7 @@ const RESUME_PAUSE: Duration = Duration::from_millis(20);
 /// regions has reconciled its writes.
 const BARRED_PAUSE: Duration = Duration::from_secs(1);
 
-/// How long a source may take to start a stream or to send a page.
+/// How long a source may take to start a stream or to send a page, while no bulk data arrives.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Bytes that one source may send before they are logged here.
@@ -297,7 +297,7 @@ impl Follower {
     }
 
     /// Logs a piece of a stream. Returns how many replicas it changed.
-    fn absorb(
+    pub(super) fn absorb(
         &self,
         as_of: u64,
         believed: HomeEpochs,
@@ -337,7 +337,7 @@ impl Follower {
     }
 
     /// See [`accepted_homes`].
-    fn accepted_homes(&self, acts: HomeEpochs) -> Result<HomeEpochs, Ended> {
+    pub(super) fn accepted_homes(&self, acts: HomeEpochs) -> Result<HomeEpochs, Ended> {
         let accept =
             |state: &State| accepted_homes(state, self.directory.control_state().as_deref(), self.source.region, acts);
         self.led.sessions().audit(accept).map_err(|blocked| match blocked {
@@ -363,8 +363,11 @@ impl Follower {
         (slots, turned): (&SlotSet, u64),
         arrivals: &mut mpsc::UnboundedReceiver<Event>,
     ) -> Result<std::convert::Infallible, Ended> {
-        let mut ticks = interval(TICK_EVERY);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // The ticks of all streams of this node fall together, so that they share packets. The first is due at once.
+        let phase =
+            Duration::from_nanos((self.followers.started().elapsed().as_nanos() % TICK_EVERY.as_nanos()) as u64);
+        let mut ticks = interval_at(Instant::now() - phase, TICK_EVERY);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let mut taking: FuturesOrdered<BoxFuture<'static, Result<TakenIn, Ended>>> = FuturesOrdered::new();
         // The end of the last batch that came, the cursor that the log has once all pieces are in, and the bytes and
         // the index that are logged already.
@@ -432,7 +435,19 @@ impl Follower {
                 }
                 () = &mut frozen => return Err(Ended::Silent),
                 event = timeout_at(silent_at, arrivals.recv()) => {
-                    let Event::Batch { offset, body, is_part } = event.map_err(|_| Ended::Silent)?.ok_or(Ended::Over)? else {
+                    let event = match event {
+                        // A new stream would only queue behind the same bytes.
+                        Err(_) if self.peers.rpc.is_transferring(node, SILENCE_MAX) => {
+                            silent_at = Instant::now() + SILENCE_MAX;
+                            continue;
+                        }
+                        Ok(Some(Event::Expedite(call))) => {
+                            self.log_expedited(call.0, (told, slots), call.1);
+                            continue;
+                        }
+                        event => event.map_err(|_| Ended::Silent)?.ok_or(Ended::Over)?,
+                    };
+                    let Event::Batch { offset, body, is_part } = event else {
                         while let Some(taken) = taking.next().await {
                             taken?;
                         }

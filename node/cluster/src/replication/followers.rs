@@ -11,7 +11,13 @@ use super::follower::Follower;
 use crate::{
     controller::{Controller, Next, Schedule, StepResult},
     host::Host,
-    rpc::{Handlers, Peers, directory::RegionDirectory, messages::join::RegionLocation, remote},
+    rpc::{
+        Handlers, Peers, Responder,
+        directory::RegionDirectory,
+        encoding::Versioned,
+        messages::{join::RegionLocation, replication::Expedite},
+        remote,
+    },
     shards::staleness::Staleness,
 };
 use bytes::Bytes;
@@ -21,10 +27,10 @@ use sojourn_core::{NodeId, RegionId, ShardId, Slot, SlotTable, State, change_str
 use sojourn_storage::env::spawn;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, atomic::AtomicU64},
+    sync::{Arc, OnceLock, atomic::AtomicU64},
     time::Duration,
 };
-use tokio::{sync::mpsc, task::AbortHandle};
+use tokio::{sync::mpsc, task::AbortHandle, time::Instant};
 
 /// How often a node checks which shards it leads, and so which sources it has to follow.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -35,6 +41,7 @@ pub(crate) struct Followers {
     /// By source node and stream number. The queues are unbounded, but each stream's window limits what can be in
     /// them.
     pub(crate) streams: Mutex<BTreeMap<(NodeId, u64), mpsc::UnboundedSender<Event>>>,
+    started: OnceLock<Instant>,
 }
 
 /// What a source sends on a stream.
@@ -46,10 +53,16 @@ pub(crate) enum Event {
         /// Whether more of the batch follows.
         is_part: bool,
     },
+    Expedite(Box<(Expedite, Responder<Versioned<Vec<bool>>>)>),
     Over,
 }
 
 impl Followers {
+    /// When the first stream began.
+    pub fn started(&self) -> Instant {
+        *self.started.get_or_init(Instant::now)
+    }
+
     pub fn serve_remote(self: &Arc<Self>, handlers: &mut Handlers) {
         handlers.on(remote::BATCH, self, |followers, (stream, body), reply| {
             followers.tell(reply.from, stream, Event::Batch { offset: None, body, is_part: false })
@@ -59,6 +72,9 @@ impl Followers {
                 followers.tell(reply.from, stream, Event::Batch { offset: Some(offset), body, is_part })
             });
         }
+        handlers.on(remote::EXPEDITE, self, |followers, expedite, reply| {
+            followers.tell(reply.from, expedite.stream, Event::Expedite(Box::new((expedite, reply))))
+        });
         handlers.on(remote::OVER, self, |followers, stream, reply| followers.tell(reply.from, stream, Event::Over));
         handlers.on_lost(self, |followers, peer| followers.streams.lock().retain(|(from, _), _| *from != peer));
     }

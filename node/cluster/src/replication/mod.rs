@@ -6,6 +6,7 @@
 
 mod anti_entropy;
 pub(crate) mod digest_schedule;
+mod expedite;
 pub(crate) mod follower;
 pub(crate) mod followers;
 mod latest;

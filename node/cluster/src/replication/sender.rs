@@ -6,6 +6,7 @@
 
 use super::{
     digest_schedule::{runs, slots_at_once},
+    expedite::Expediter,
     latest::Latest,
 };
 use crate::{
@@ -26,7 +27,7 @@ use crate::{
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
-use sojourn_consensus::shard::Leases;
+use sojourn_consensus::{peers::Lane, shard::Leases};
 use sojourn_core::{
     Effect, Key, NodeId, Record, RegionId, ShardId, Slot, SlotSet, State,
     change_feed::{FeedAnswer as Fed, FeedBounds, FeedCursor},
@@ -55,6 +56,10 @@ const BATCH_PAUSE: Duration = Duration::from_millis(16);
 
 /// After this time without a ping, a follower counts as gone.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
+
+/// While so many bytes wait for the connection, a stream has only one batch in flight. The backlog stays in the feed, so a stream that
+/// ends leaves little behind.
+const QUEUED_BYTES_MAX: usize = 512 << 10;
 
 /// How much is sent at a time. Simulations use small values, since they have few sessions.
 #[derive(Clone, Copy, Debug)]
@@ -201,6 +206,12 @@ impl StreamSender {
                 let mut streams = sources.streams.lock();
                 if streams.len() >= STREAMS_MAX {
                     return reply.refuse("the node has reached its limit of outgoing replication streams");
+                }
+                // The follower has given up its previous stream, which would go on filling the link.
+                for (_, old) in streams.range((from, 0)..=(from, u64::MAX)) {
+                    if Arc::ptr_eq(&old.acks, &acks) && old.slots == stream.slots && !old.slots.is_empty() {
+                        old.hear(|heard| heard.ended = true);
+                    }
                 }
                 streams.insert(key, stream.clone());
             }
@@ -440,6 +451,7 @@ struct Sending {
 impl Sending {
     async fn run(mut self, peers: &Peers) {
         let mut silent_at = Instant::now() + SILENCE_MAX;
+        let mut expediter = Expediter::new(self.to, self.stream.to);
         while Instant::now() < silent_at {
             let led = self.led.clone();
             let fed = led.sessions().fed();
@@ -449,6 +461,17 @@ impl Sending {
             if was_told {
                 silent_at = Instant::now() + SILENCE_MAX;
             }
+            let in_flight = self.follow.window_bytes - window;
+            let is_blocked = in_flight > 0 && peers.rpc.queued_bytes(self.to, Lane::Bulk) >= QUEUED_BYTES_MAX;
+            let window = if is_blocked { 0 } else { window };
+            let has_backlog = is_blocked || in_flight >= QUEUED_BYTES_MAX as u64;
+            if has_backlog {
+                expediter.note_backlog();
+            }
+            let logged_index = self.stream.heard.lock().logged_index;
+            expediter.send_overdue(peers, &led, &self.follow, logged_index);
+            let wake_at =
+                if has_backlog { Instant::now() + BATCH_PAUSE } else { expediter.next_due().unwrap_or(silent_at) };
             let is_due = if self.unsent.is_empty() {
                 let Some(batch) = self.next_batch(window).await else { return };
                 if let Some(batch) = batch {
@@ -465,7 +488,7 @@ impl Sending {
                     biased;
                     () = fed => {}
                     () = self.stream.told.notified() => {}
-                    () = sleep_until(silent_at) => {}
+                    () = sleep_until(wake_at) => {}
                 }
             } else if self.send_part(peers).is_ok() {
                 sleep(BATCH_PAUSE).await;

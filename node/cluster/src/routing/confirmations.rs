@@ -5,6 +5,7 @@ use super::{LeaderView, waits::WaitReason};
 use crate::shards::{
     Shard,
     geo_acks::{RequiredAcks, WAIT_MAX, while_leading},
+    pending_logouts::{self, PendingLogout},
 };
 use sojourn_consensus::{
     shard::WriteError,
@@ -30,7 +31,15 @@ pub(super) type Awaited = Vec<(RequiredAcks, u64)>;
 pub(super) async fn wait(held: &Shard, awaited: &Awaited) -> Result<(), WriteError> {
     for (wanted, index) in awaited {
         let confirmed = while_leading(|| held.leads(), held.geo_acks.wait(wanted.clone(), *index));
-        waiting(Reason::Copies, Box::pin(confirmed)).await?;
+        let either = async {
+            let Some(logout) = &wanted.logout else { return confirmed.await };
+            tokio::select! {
+                biased;
+                () = logout.until_logged(|region| wanted.counts(region)) => Ok(()),
+                confirmed = confirmed => confirmed,
+            }
+        };
+        waiting(Reason::Copies, Box::pin(either)).await?;
     }
     Ok(())
 }
@@ -80,22 +89,21 @@ impl LeaderView<'_> {
                 let of_retry =
                     || logouts.classify_retry(key, op, self.now).filter(|_| retries.contains(&command.request));
                 let wanted = wanted.or_else(of_retry);
-                found.extend(wanted.map(|wanted| (key, (wanted, after))));
+                found.extend(wanted.map(|wanted| (key, (wanted, after, command))));
             });
         }
         drop(logouts);
         let mut by_sender = BTreeSet::new();
         for (probe, outcome) in commands.iter().zip(outcomes).filter(|(command, _)| command.op == Op::LogoutVersion) {
             by_sender.insert(&probe.key);
-            *outcome = found.get(&probe.key).map_or(Outcome::Nothing, |(_, record)| Outcome::Written {
+            *outcome = found.get(&probe.key).map_or(Outcome::Nothing, |(_, record, _)| Outcome::Written {
                 incarnation: record.incarnation,
                 version: record.version,
                 deadline: record.deadline(),
             });
         }
-        found.retain(|key, _| !by_sender.contains(key));
-        let awaited = Vec::from_iter(found.into_iter().filter_map(|(key, (wanted, record))| {
-            let successors = self.successors(key, &record)?;
+        let awaited = Vec::from_iter(found.into_iter().filter_map(|(key, (wanted, record, command))| {
+            let mut successors = self.successors(key, &record)?;
             let confirmed = self.held.geo_acks.confirmed(&successors);
             let index = match wanted {
                 Confirmation::Entry(index) => index,
@@ -103,12 +111,25 @@ impl LeaderView<'_> {
                     self.held.group.machine().last_change(key, confirmed, (0, record.written))?
                 }
             };
-            (index > confirmed).then_some((successors, index))
+            successors.logout = self.offer_to_streams(key, command, index);
+            (index > confirmed && !by_sender.contains(key)).then_some((successors, index))
         }));
         if !awaited.is_empty() {
             self.router.waits.count(WaitReason::Logout);
         }
         awaited
+    }
+
+    /// Lets a logout overtake a backlog. The other keys of its command go with it, so that a rename is not torn apart.
+    fn offer_to_streams(&self, key: &Key, command: &Command, index: u64) -> Option<Arc<PendingLogout>> {
+        let keys = Some(BTreeSet::from_iter(command.keys().into_iter().chain([key])));
+        let keys = keys.filter(|keys| keys.len() <= pending_logouts::KEYS_MAX)?;
+        let (acts, records) = self.state(|state| {
+            let records = Vec::from_iter(keys.into_iter().filter_map(|key| Some((key.clone(), state.record(key)?))));
+            let are_ordered = records.iter().all(|(key, record)| state.orders(key, record));
+            (are_ordered && records.iter().any(|(other, _)| other == key)).then(|| (state.acts(), records))
+        })?;
+        self.held.geo_acks.logouts.add(index, acts, records)
     }
 
     /// The latest writes of these keys that `ack` requires to be confirmed, and that are not yet.

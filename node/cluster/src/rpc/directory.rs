@@ -165,9 +165,9 @@ impl RegionDirectory {
         *self.round_trip.lock()
     }
 
-    /// See [`SlowLinks`](sojourn_consensus::peers::SlowLinks).
+    /// See [`LinkHealth::scale`](sojourn_consensus::peers::LinkHealth::scale).
     pub(crate) fn scale(&self, timeout: Duration) -> Duration {
-        self.roster.slow_links.scale(timeout)
+        self.roster.links.scale(timeout)
     }
 
     pub(crate) fn note_round_trip(&self, round_trip: Duration) {

@@ -9,8 +9,8 @@ use super::{
         control,
         join::RegionLocation,
         replication::{
-            CatchUpReply, CatchUpRequest, CopyReply, CopyRequest, DigestRequest, Digests, Follow, FollowReply, Survey,
-            Tick,
+            CatchUpReply, CatchUpRequest, CopyReply, CopyRequest, DigestRequest, Digests, Expedite, Follow,
+            FollowReply, Survey, Tick,
         },
         reports::{ErasureProgress, RegionFormats, RegionTrace},
         requests::OpenRequests,
@@ -118,6 +118,12 @@ pub const NEW_LEADER: Call<Versioned<ShardId>> = Call::new(63).since(13);
 
 /// The sender's disk has stalled. Repeated while that lasts.
 pub const DISK_STALLED: Call<Empty> = Call::new(64).since(13);
+
+/// The called region's nodes and leaders.
+pub const OWN_LOCATION: Call<Empty, Plain<RegionLocation>> = Call::new(100).since(14).untagged();
+
+/// Logouts that overtake the backlog of their stream. Answers for each whether it is logged.
+pub const EXPEDITE: Call<Versioned<Expedite>, Versioned<Vec<bool>>> = Call::new(101).since(14);
 
 /// Sessions from a backup, for the region that was their home to create.
 pub const RESTORE: Call<Versioned<Vec<Command>>, Versioned<Vec<WireResult<Outcome>>>> = Call::new(90).since(13);

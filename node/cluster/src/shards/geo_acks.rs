@@ -5,6 +5,7 @@
 //! other write, and does not wait for long: by then it is on disk in its own region, and a retry is answered once the
 //! other regions have it.
 
+use super::pending_logouts::{PendingLogout, PendingLogouts};
 use parking_lot::Mutex;
 use sojourn_consensus::shard::{WriteBatch, WriteError};
 use sojourn_core::{Key, NodeId, Outcome, RegionId, Slot, region::RegionState, residency::Residency};
@@ -36,6 +37,7 @@ pub struct GeoAcks {
     known: Mutex<AckState>,
     /// Writes that wait for other regions, or will once they are logged here.
     under_way: AtomicUsize,
+    pub(crate) logouts: PendingLogouts,
 }
 
 /// How many other regions have to log a batch, and which slots it concerns.
@@ -45,9 +47,16 @@ pub(crate) struct RequiredAcks {
     regions: u16,
     /// The regions that count; `None` for all.
     among: Option<BTreeSet<RegionId>>,
+    /// The logout whose own confirmation is enough.
+    pub logout: Option<Arc<PendingLogout>>,
 }
 
 impl RequiredAcks {
+    /// Whether a region's confirmation counts.
+    pub fn counts(&self, region: RegionId) -> bool {
+        self.among.as_ref().is_none_or(|among| among.contains(&region))
+    }
+
     /// Each of these regions, in these slots.
     pub fn all_of(regions: BTreeSet<RegionId>, slots: BTreeSet<Slot>) -> Self {
         Self::some_of(regions.len(), regions, slots)
@@ -55,13 +64,13 @@ impl RequiredAcks {
 
     /// So many of these regions, in each of these slots.
     pub fn some_of(count: usize, regions: BTreeSet<RegionId>, slots: BTreeSet<Slot>) -> Self {
-        Self { slots, regions: u16::try_from(count).unwrap_or(u16::MAX), among: Some(regions) }
+        Self { slots, regions: u16::try_from(count).unwrap_or(u16::MAX), among: Some(regions), logout: None }
     }
 
     /// What a write requires by the policies of its keys' namespaces; `None` if it need not wait.
     pub fn by(region: &RegionState, keys: &[Key]) -> Option<Self> {
         let regions_of = |namespace| region.namespaces.get(&namespace).map_or(0, |found| found.policy.ack_regions);
-        let mut wanted = Self { slots: BTreeSet::new(), regions: 0, among: None };
+        let mut wanted = Self { slots: BTreeSet::new(), regions: 0, among: None, logout: None };
         for key in keys {
             let regions = regions_of(key.namespace());
             if regions > 0 {
@@ -253,7 +262,7 @@ mod tests {
     }
 
     fn wanted(slots: &[u16], regions: u16) -> RequiredAcks {
-        RequiredAcks { slots: slots.iter().map(|number| slot(*number)).collect(), regions, among: None }
+        RequiredAcks { slots: slots.iter().map(|number| slot(*number)).collect(), regions, among: None, logout: None }
     }
 
     fn hear(acks: &GeoAcks, stream: u64, region: RegionId, (first, last): (u16, u16), index: u64) {

@@ -2,6 +2,7 @@
 
 pub(crate) mod extensions;
 pub mod geo_acks;
+pub(crate) mod pending_logouts;
 pub mod staleness;
 pub(crate) mod use_counts;
 

@@ -53,6 +53,8 @@ fn wanted(written: &WrittenFormat, refusal: &str) -> Option<u32> {
 const GREETING_BYTES_MAX: usize = 64 << 10;
 
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(1);
+/// Between regions, packets cost money, and the link layer notices a dead connection.
+const REMOTE_KEEPALIVE_AFTER: Duration = Duration::from_secs(20);
 /// How long sent data may stay unacknowledged before the system considers the connection broken. TCP doubles its pause with each
 /// retransmission, so after a longer outage a new connection is seconds quicker than the old one.
 const UNHEARD_MS_MAX: u32 = 3_000;
@@ -131,6 +133,17 @@ pub(super) async fn greet(
     }
 }
 
+/// Connects and sends the greeting, but leaves the answer to the caller, whose frames can follow a round trip earlier.
+pub(super) async fn greet_eagerly(
+    (calling, address): (&ConnectOptions, &str),
+    purpose: Purpose,
+    timeout: Duration,
+) -> io::Result<Connection> {
+    let mut stream = tokio::time::timeout(timeout, calling.connect(address, tune)).await??;
+    write_message(&mut stream, &Greeting { format: frame_format(calling.written.now()), purpose }).await?;
+    Ok(stream)
+}
+
 async fn greet_in(
     format: u32,
     (calling, address): (&ConnectOptions, &str),
@@ -157,6 +170,16 @@ pub(super) fn tune(stream: &TcpStream) -> io::Result<()> {
     sockopt::set_tcp_keepintvl(stream, KEEPALIVE_EVERY)?;
     sockopt::set_tcp_keepcnt(stream, 2)?;
     Ok(())
+}
+
+/// Adapts a tuned socket to a link between regions.
+pub(super) fn tune_remote(stream: &TcpStream, lane: Lane) {
+    use rustix::net::sockopt;
+    let _is_broken = sockopt::set_tcp_keepidle(stream, REMOTE_KEEPALIVE_AFTER);
+    // BBR keeps its rate despite random loss. But it pauses every ten seconds to measure, which would delay requests.
+    if lane == Lane::Bulk {
+        let _is_not_offered = sockopt::set_tcp_congestion(stream, "bbr");
+    }
 }
 
 /// Both sides start with these bytes, so that another protocol on the same port is recognised.

@@ -9,10 +9,12 @@
 //! in production. Frames go over plain TCP instead of gRPC streams, because an ordered stream of opaque frames needs
 //! nothing from HTTP/2, which costs much CPU per write.
 
-pub mod detours;
+mod dns;
 pub mod frame;
 mod handshake;
 mod link_health;
+pub mod links;
+mod packet_loss;
 mod pages;
 mod peer_clocks;
 mod pending_calls;
@@ -20,24 +22,25 @@ mod proxy;
 mod remote_roster;
 mod reply;
 mod roster;
+mod round_trip;
 mod rpc;
 mod send_queue;
 mod server;
 pub mod simulated;
-mod slow_links;
 mod tcp;
 mod throttle;
 mod tls;
 
+pub use dns::dns_problems;
 pub use handshake::{Greeting, Identity, Purpose, frame_format, read_message};
 pub use link_health::{LinkHealth, LinkState};
+pub use packet_loss::PacketLoss;
 pub use proxy::{OutboundProxy, read_head};
 pub use remote_roster::{RemoteIdentity, RemoteRoster, Traffic, UnknownRemote};
 pub use reply::Reply;
 pub use roster::{Roster, UnknownPeer};
 pub use rpc::{CallError, Rpc, RpcOptions, Service};
 pub use server::{PeersServer, take_frame};
-pub use slow_links::SlowLinks;
 pub use tcp::{TcpEnquiry, TcpNetwork};
 pub use throttle::Throttle;
 pub use tls::ConnectOptions;
@@ -54,7 +57,7 @@ use tokio::sync::mpsc;
 pub enum Lane {
     /// Raft entries, votes, forwarded requests.
     Fast,
-    /// Snapshots.
+    /// Snapshots and replication between regions.
     Bulk,
 }
 
@@ -82,6 +85,13 @@ pub enum Inbound {
     /// The outgoing connection to `to` broke. Frames handed to it may be lost, and pending calls will not be
     /// answered.
     Lost {
+        /// The peer.
+        to: NodeId,
+        /// Which stream.
+        lane: Lane,
+    },
+    /// [`Network::redial`] has succeeded. Frames that were handed to the old connection may be lost, or still arrive.
+    Reconnected {
         /// The peer.
         to: NodeId,
         /// Which stream.
@@ -119,6 +129,9 @@ pub trait Network: Send + Sync + 'static {
     /// frames. While the peer cannot be reached, frames are dropped and `receiver` gets [`Inbound::Lost`]. Dropping
     /// the queue closes the connection.
     fn open(&self, peer: NodeId, lane: Lane, receiver: Arc<dyn Receiver>) -> mpsc::Sender<Bytes>;
+
+    /// Starts or cancels the replacement of a connection that seems dead. It stays in use until [`Inbound::Reconnected`].
+    fn redial(&self, peer: NodeId, lane: Lane, is_wanted: bool);
 
     /// Asks `peer` a question without identifying this node. Peers answer such questions to any node, even one whose
     /// frames they refuse.

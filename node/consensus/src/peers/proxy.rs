@@ -1,18 +1,22 @@
 //! Outgoing connections to other regions, directly or through an HTTP CONNECT proxy (RFC 9110, 9.3.6).
 
+use super::dns::resolve;
 use futures::stream::{FuturesUnordered, StreamExt};
 use std::{io, time::Duration};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
-    net::{TcpStream, lookup_host},
-    time::timeout,
+    net::TcpStream,
+    time::{Instant, timeout, timeout_at},
 };
 
 /// The most bytes of the head of an HTTP request or response.
 const HEAD_BYTES_MAX: usize = 8 << 10;
 
 /// How soon a further attempt to connect starts beside those that have no answer.
-const REDIAL_EVERY: Duration = Duration::from_millis(400);
+const REDIAL_EVERY: Duration = Duration::from_millis(100);
+
+/// How long each further attempt keeps its socket.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How outgoing connections are opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -46,12 +50,15 @@ impl OutboundProxy {
 /// Connects, within the caller's timeout. The system repeats a lost SYN only after one, three and seven seconds, which would prolong
 /// an outage by as much.
 async fn dial(address: &str) -> io::Result<TcpStream> {
-    let (addresses, mut attempts) = (Vec::from_iter(lookup_host(address).await?), FuturesUnordered::new());
+    let (addresses, mut attempts) = (resolve(address).await?, FuturesUnordered::new());
     loop {
-        let addresses = addresses.clone();
-        attempts.push(async move { TcpStream::connect(&addresses[..]).await });
-        if let Ok(Some(result)) = timeout(REDIAL_EVERY, attempts.next()).await {
-            return result;
+        let (addresses, next) = (addresses.clone(), Instant::now() + REDIAL_EVERY);
+        let limit = if attempts.is_empty() { Duration::MAX } else { ATTEMPT_TIMEOUT };
+        attempts.push(timeout(limit, async move { TcpStream::connect(&addresses[..]).await }));
+        while let Ok(Some(attempt)) = timeout_at(next, attempts.next()).await {
+            if let Ok(result) = attempt {
+                return result;
+            }
         }
     }
 }

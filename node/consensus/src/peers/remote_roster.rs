@@ -3,11 +3,14 @@
 //! Between regions, a node is addressed by a number that includes its region. So the same [`super::Rpc`] works within
 //! a region and between regions, only over another [`super::Network`].
 
-use super::{LinkHealth, SlowLinks};
+use super::{LinkHealth, LinkState};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sojourn_core::{NodeId, RegionId};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+/// A relay is reported once it has lasted so long. A busy machine causes shorter ones.
+const RELAY_REPORTED_AFTER: Duration = Duration::from_secs(2);
 
 /// Who a node is to nodes of other regions; sent and checked on every connection between regions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,12 +33,8 @@ pub struct RemoteRoster {
     known: Mutex<RosterState>,
     /// Bytes sent and received, by region.
     traffic: Mutex<BTreeMap<RegionId, Traffic>>,
-    /// The nodes that are reached through others, see [`super::detours`].
-    detours: Mutex<BTreeMap<NodeId, NodeId>>,
-    /// What the probes of [`super::detours`] have measured.
-    pub slow_links: SlowLinks,
     /// The state of the links to their nodes.
-    pub links: LinkHealth,
+    pub links: Arc<LinkHealth>,
 }
 
 /// Bytes exchanged between this node and the nodes of one region.
@@ -161,39 +160,13 @@ impl RemoteRoster {
         self.traffic.lock().clone()
     }
 
-    /// Notes through which node a peer is reached, if not directly, and logs what that changes for its region.
-    pub(super) fn note_detour(&self, peer: NodeId, through: Option<NodeId>) {
-        let mut detours = self.detours.lock();
-        let Some(region) = Self::region_of(peer) else { return };
-        let has_any =
-            |detours: &BTreeMap<NodeId, NodeId>| detours.keys().any(|peer| Self::region_of(*peer) == Some(region));
-        let had_any = has_any(&detours);
-        match through {
-            Some(through) => detours.insert(peer, through),
-            None => detours.remove(&peer),
+    /// The regions that have nodes which are not reached directly, each with the region that relays.
+    pub fn relays(&self) -> BTreeMap<RegionId, RegionId> {
+        let regions = |(peer, link): (&NodeId, &LinkState)| {
+            let (relay, _) = link.relay.filter(|(_, since)| since.elapsed() >= RELAY_REPORTED_AFTER)?;
+            Self::region_of(*peer).zip(Self::region_of(relay))
         };
-        let name = |region| self.names.lock().get(&region).cloned();
-        match (had_any, has_any(&detours)) {
-            (false, true) => tracing::warn!(
-                region = name(region),
-                through = through.and_then(Self::region_of).and_then(name),
-                "a region is not directly reachable; relaying through another region: check the network between them"
-            ),
-            (true, false) => {
-                tracing::info!(
-                    region = name(region),
-                    "stopped relaying to a region: the direct link has recovered, or the region is now unreachable; \
-                     `sojourn region status` shows which"
-                )
-            }
-            (false, false) | (true, true) => {}
-        }
-    }
-
-    /// The regions that have nodes which are not reached directly, each with the region through which they are.
-    pub fn detours(&self) -> BTreeMap<RegionId, RegionId> {
-        let regions = |(peer, through): (&NodeId, &NodeId)| Self::region_of(*peer).zip(Self::region_of(*through));
-        self.detours.lock().iter().filter_map(regions).collect()
+        self.links.with(|links| links.iter().filter_map(regions).collect())
     }
 
     /// Checks a caller and returns its number.

@@ -1,11 +1,12 @@
 //! The members of this node's region: their addresses, and which nodes may connect to this one.
 
+use super::LinkHealth;
 use parking_lot::Mutex;
 use sojourn_core::{
     NodeId,
     region::{Member, RegionState},
 };
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 use tokio::sync::Notify;
 
 /// What this node knows about its peers; updated as the region changes.
@@ -13,6 +14,8 @@ use tokio::sync::Notify;
 pub struct Roster {
     known: Mutex<RosterState>,
     outdated: Notify,
+    /// The state of the links to them.
+    pub links: Arc<LinkHealth>,
 }
 
 #[derive(Default)]
@@ -63,7 +66,7 @@ pub enum UnknownPeer {
 impl Roster {
     /// A roster for a node of this world; 0 if the world is not known yet.
     pub fn new(world: u128) -> Self {
-        Self { known: Mutex::new(RosterState { world, ..RosterState::default() }), outdated: Notify::new() }
+        Self { known: Mutex::new(RosterState { world, ..RosterState::default() }), ..Self::default() }
     }
 
     /// Sets the address (`host:port`) at which `node` listens for peers, before the region's state provides it.

@@ -1,8 +1,9 @@
 //! Requests and answers on top of the frames of a [`Network`].
 
 use super::{
-    FRAMES_IN_FLIGHT_MAX, Inbound, Lane, Network, NoAnswer, Receiver, Reply, Throttle,
+    FRAMES_IN_FLIGHT_MAX, Inbound, Lane, LinkHealth, LinkState, Network, NoAnswer, Receiver, Reply, Throttle,
     frame::{self, Kind, Message},
+    links::{LinkOptions, Links},
     pages::{Inbox, PAGE, PAGED, PAGES_AT_ONCE, PAGES_SINCE, Transfer, WORKING},
     peer_clocks::{self, PeerClocks},
     pending_calls::PendingCalls,
@@ -14,6 +15,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use sojourn_core::{NodeId, RegionId, region::RegionState};
+use sojourn_proto::wire::WrittenFormat;
 use sojourn_storage::env::Env;
 use std::{
     collections::HashMap,
@@ -99,9 +101,13 @@ pub const WAITED: u8 = 252;
 /// How long the pages of a request may take. A repeated write has to arrive while its first answer is remembered.
 const UPLOAD_TIME_MAX: Duration = Duration::from_secs(30);
 
+/// How often other transfers can extend the timeout of a bulk call. Its answer may never come, while they never end.
+const EXTENSIONS_MAX: u32 = 100;
+
 struct Inner {
     env: Env,
     network: Arc<dyn Network>,
+    links: OnceLock<Arc<Links>>,
     options: RpcOptions,
     service: Mutex<Option<Arc<dyn Service>>>,
     send_queues: Mutex<HashMap<(NodeId, Lane), Arc<SendQueue>>>,
@@ -122,12 +128,45 @@ impl Rpc {
             bulk: Arc::new(Throttle::new(env.clone())),
             env,
             network,
+            links: OnceLock::new(),
             options,
             service: Mutex::default(),
             send_queues: Mutex::default(),
             tracer: OnceLock::new(),
         };
         Self { inner: Arc::new(inner), version: None, own_region: None }
+    }
+
+    /// The same with the [link layer](super::links) in between.
+    pub fn over_links(env: Env, network: Arc<dyn Network>, options: RpcOptions, links: LinkOptions) -> Self {
+        let rpc = Self::new(env.clone(), network.clone(), options);
+        let _first = rpc.inner.links.set(Links::start(env, network, rpc.receiver(), links));
+        rpc
+    }
+
+    /// Lets the link layer use what the region's data format allows.
+    pub fn follow_format(&self, written: &WrittenFormat) {
+        let _first = self.inner.links.get().map(|links| links.written.set(written.clone()));
+    }
+
+    /// What the link layer knows.
+    pub fn links(&self) -> Option<&LinkHealth> {
+        Some(&self.inner.links.get()?.options.health)
+    }
+
+    /// The link to a peer that has answered.
+    pub fn link(&self, peer: NodeId) -> Option<LinkState> {
+        self.links()?.with(|links| links.get(&peer).copied())
+    }
+
+    /// Whether bulk data to or from a peer has made progress `within` this time. A message that is late may be queued behind it.
+    pub fn is_transferring(&self, peer: NodeId, within: Duration) -> bool {
+        self.inner.is_transferring(peer, within)
+    }
+
+    /// How many bytes wait for the connection to a peer.
+    pub fn queued_bytes(&self, peer: NodeId, lane: Lane) -> usize {
+        self.inner.send_queues.lock().get(&(peer, lane)).map_or(0, |queue| queue.outbox.lock().frame.len())
     }
 
     /// The same for messages that are written in a certain version. Others look alike in all versions that are spoken.
@@ -171,14 +210,17 @@ impl Rpc {
 
     /// The receiver for the network's events.
     pub fn receiver(&self) -> Arc<dyn Receiver> {
-        Arc::new(WeakReceiver(Arc::downgrade(&self.inner)))
+        match self.inner.links.get() {
+            Some(links) => links.receiver(),
+            None => Arc::new(WeakReceiver(Arc::downgrade(&self.inner))),
+        }
     }
 
     /// Sends a request to `to` and waits at most `timeout` for the answer. The request is queued before this method
     /// returns its future, so calls arrive in the order in which they were made.
     ///
     /// With [`Rpc::writing`], a large request or answer is sent in pages. Then other calls may overtake it, and the call times out
-    /// only when no page has got through for `timeout`.
+    /// only when no page has got through for `timeout`. Nor does a call on the bulk lane time out while [`Rpc::is_transferring`].
     pub fn call(
         &self,
         to: NodeId,
@@ -213,14 +255,16 @@ impl Rpc {
         }
         let guard = CallGuard { inner: Arc::downgrade(&rpc.inner), call };
         async move {
-            let mut silence = Duration::ZERO;
+            let (mut silence, mut extensions) = (Duration::ZERO, 0..EXTENSIONS_MAX);
+            let mut has_advanced = |inner: Arc<Inner>, limit| {
+                inner.calls.has_advanced(call)
+                    || lane == Lane::Bulk && inner.is_transferring(to, limit) && extensions.next().is_some()
+            };
             let result = loop {
                 let limit = timeout();
                 let result = tokio::time::timeout(limit.saturating_sub(silence), &mut answered).await;
                 silence = match result {
-                    Err(_) if guard.inner.upgrade().is_some_and(|inner| inner.calls.has_advanced(call)) => {
-                        Duration::ZERO
-                    }
+                    Err(_) if guard.inner.upgrade().is_some_and(|inner| has_advanced(inner, limit)) => Duration::ZERO,
                     Err(_) if timeout() > limit => limit,
                     result => break result,
                 };
@@ -314,6 +358,7 @@ impl Rpc {
             frame::put(&mut outbox.frame, Kind::Notice, 0, number, &[notice]);
         }
         frame::put(&mut outbox.frame, kind, call, service, parts);
+        outbox.has_requests |= matches!(kind, Kind::Request | Kind::Notice);
         drop(outbox);
         if was_empty {
             way.filled.notify_one();
@@ -325,6 +370,9 @@ impl Rpc {
         let mut ways = self.inner.send_queues.lock();
         if let Some(way) = ways.get(&(to, lane)) {
             return way.clone();
+        }
+        if let Some(links) = self.inner.links.get() {
+            return ways.entry((to, lane)).or_insert(links.open(to, lane)).clone();
         }
         let way = Arc::new(SendQueue::default());
         ways.insert((to, lane), way.clone());
@@ -357,9 +405,10 @@ impl Rpc {
     /// Closes the connections to a node that left the region; pending calls to it fail.
     pub fn forget(&self, peer: NodeId) {
         self.inner.clocks.forget(peer);
+        let mut queues = self.inner.send_queues.lock();
+        self.inner.links.get().inspect(|links| links.close(peer));
         for lane in Lane::ALL {
-            let way = self.inner.send_queues.lock().remove(&(peer, lane));
-            if let Some(way) = way {
+            if let Some(way) = queues.remove(&(peer, lane)) {
                 way.filled.notify_one();
             }
             self.inner.calls.fail(peer, lane);
@@ -405,6 +454,8 @@ impl Receiver for WeakReceiver {
                     service.gone(peer);
                 }
             }
+            // Only the link layer redials.
+            Inbound::Reconnected { .. } => {}
             Inbound::Ended { from, lane } => inner.calls.fail(from, lane),
             Inbound::Frame { from, lane, bytes } => inner.dispatch(from, lane, bytes),
         }
@@ -412,6 +463,10 @@ impl Receiver for WeakReceiver {
 }
 
 impl Inner {
+    fn is_transferring(&self, peer: NodeId, within: Duration) -> bool {
+        self.links.get().and_then(|links| links.transferred(peer)).is_some_and(|at| at.elapsed() < within)
+    }
+
     fn receive_page(&self, from: NodeId, page: Bytes, reply: Reply) {
         let is_taken = Transfer::of_page(from, page).is_some_and(|(transfer, offset, bytes)| {
             let is_awaited = !transfer.is_answer || self.calls.advance(from, transfer.call);

@@ -22,6 +22,8 @@ pub struct SendQueue {
 pub struct Outbox {
     /// Its bytes; none if nothing waits.
     pub frame: BytesMut,
+    /// Whether it has anything but answers.
+    pub has_requests: bool,
     /// The version that the frame named last.
     pub version: Option<u8>,
     /// How large it will be, going by the one before: a frame that has to grow is copied.
@@ -30,7 +32,7 @@ pub struct Outbox {
 
 impl Outbox {
     /// The frame, if anything waits.
-    fn take(&mut self) -> Option<Bytes> {
+    pub fn take(&mut self) -> Option<Bytes> {
         let expected_bytes = EXPECTED_BYTES_MAX.min(2 * self.frame.len());
         (!self.frame.is_empty())
             .then(|| std::mem::replace(self, Self { expected_bytes, ..Self::default() }).frame.freeze())

@@ -2,16 +2,17 @@
 
 use super::{
     Inbound, Lane, Receiver, Roster,
-    handshake::{Greeting, Identity, MAGIC, Purpose, Welcome, read_message, refusal, tune, write_message},
+    handshake::{Greeting, Identity, MAGIC, Purpose, Welcome, read_message, refusal, tune, tune_remote, write_message},
     remote_roster::RemoteRoster,
     tls::{Connection, explained},
 };
 use crate::certificates::Certificates;
 use bytes::{Buf, Bytes, BytesMut};
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use sojourn_core::NodeId;
 use sojourn_proto::wire::WrittenFormat;
-use std::{io, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 use tokio::{
     io::AsyncReadExt,
     net::{TcpListener, TcpStream},
@@ -19,7 +20,7 @@ use tokio::{
 };
 
 /// The most bytes of a frame: a full outbox and some headers.
-const FRAME_BYTES_MAX: usize = 80 << 20;
+pub(super) const FRAME_BYTES_MAX: usize = 80 << 20;
 
 /// The size of a connection's read buffer, unless a frame is larger.
 const READ_BYTES: usize = 64 << 10;
@@ -54,12 +55,15 @@ pub struct PeersServer {
     abroad: Option<(Arc<RemoteRoster>, Arc<dyn Receiver>)>,
     certificates: Option<Arc<Certificates>>,
     written: WrittenFormat,
+    /// How many connections each peer has opened on each lane.
+    generations: Arc<Mutex<BTreeMap<(NodeId, Lane), u64>>>,
 }
 
 impl PeersServer {
     /// A server that passes frames to `receiver`.
     pub fn new(identity: Identity, roster: Arc<Roster>, receiver: Arc<dyn Receiver>) -> Self {
-        Self { identity, roster, receiver, abroad: None, certificates: None, written: WrittenFormat::default() }
+        let (abroad, certificates, written, generations) = Default::default();
+        Self { identity, roster, receiver, abroad, certificates, written, generations }
     }
 
     /// Also accepts nodes of other regions, and passes their frames to `receiver`.
@@ -142,11 +146,18 @@ impl PeersServer {
                 return;
             }
         };
+        if RemoteRoster::region_of(from).is_some() {
+            tune_remote(stream.tcp(), lane);
+        }
+        let generation = *self.generations.lock().entry((from, lane)).and_modify(|count| *count += 1).or_default();
         if write_message(&mut stream, &Welcome::Frames).await.is_ok() {
             if let Err(error) = take_frames(&*receiver, (from, lane), stream).await {
                 tracing::debug!(peer = from.0, %error, "peer connection lost");
             }
-            receiver.receive(Inbound::Ended { from, lane });
+            // Otherwise the peer has redialled, and answers on the new connection.
+            if self.generations.lock().get(&(from, lane)) == Some(&generation) {
+                receiver.receive(Inbound::Ended { from, lane });
+            }
         }
     }
 

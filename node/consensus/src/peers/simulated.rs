@@ -49,7 +49,29 @@ struct State {
     hushed: BTreeSet<(NodeId, NodeId)>,
     /// All links, each with its destination and a signal that is triggered when that node ends.
     ways: Vec<(NodeId, Weak<Notify>)>,
+    connections: BTreeMap<ConnectionId, Connection>,
+    /// The connections whose frames vanish until they are redialled.
+    dead: BTreeSet<ConnectionId>,
+    /// The links on which a frame above [`MTU_BYTES`] kills its connection.
+    black_holes: BTreeSet<(NodeId, NodeId)>,
+    bytes_per_s: Option<u32>,
+    extra_delays: BTreeMap<(NodeId, NodeId), Duration>,
 }
+
+/// The sender, the receiver and the lane.
+type ConnectionId = (NodeId, NodeId, Lane);
+
+struct Connection {
+    /// That of the sending node.
+    receiver: Arc<dyn Receiver>,
+    /// Dropping it cancels the redial.
+    redial: Option<Arc<()>>,
+}
+
+const MTU_BYTES: usize = 1_200;
+
+/// How often a redial tries to connect.
+const REDIAL_EVERY: Duration = Duration::from_millis(200);
 
 /// How long frames wait on a silent link (see [`SimulatedNetwork::hush`]) before the connection breaks.
 const SILENT_MAX: Duration = Duration::from_secs(6);
@@ -113,11 +135,54 @@ impl SimulatedNetwork {
         mark(&mut self.state.lock().hushed, (from, to), hushed);
     }
 
+    /// Silently kills the open connections from and to a node, as a firewall does that restarts.
+    pub fn forget_connections(&self, node: NodeId) {
+        let State { connections, dead, .. } = &mut *self.state.lock();
+        dead.extend(connections.keys().filter(|(from, to, _)| *from == node || *to == node));
+    }
+
+    /// Makes a link drop large packets. TCP never gets past one, so its connection is dead from then on.
+    pub fn drop_large_packets(&self, from: NodeId, to: NodeId) {
+        self.state.lock().black_holes.insert((from, to));
+    }
+
+    /// Adds to the delay of one link, in one direction. [`Self::heal`] keeps it.
+    pub fn set_extra_delay(&self, from: NodeId, to: NodeId, delay: Duration) {
+        self.state.lock().extra_delays.insert((from, to), delay);
+    }
+
+    /// Limits each connection of a far network.
+    pub fn set_bandwidth(&self, bytes_per_s: Option<u32>) {
+        self.state.lock().bytes_per_s = bytes_per_s;
+    }
+
+    fn swallows(&self, id: ConnectionId, frame: &Bytes) -> bool {
+        let mut state = self.state.lock();
+        if frame.len() > MTU_BYTES && state.black_holes.contains(&(id.0, id.1)) {
+            state.dead.insert(id);
+        }
+        state.dead.contains(&id)
+    }
+
+    /// Replaces a connection, which takes two round trips once the peer is reachable.
+    async fn redial(self, (from, to, lane): ConnectionId, wanted: Weak<()>, receiver: Arc<dyn Receiver>) {
+        while wanted.strong_count() > 0 && !(self.answers(from, to) && self.receiver(from, to).is_some()) {
+            tokio::time::sleep(REDIAL_EVERY).await;
+        }
+        let handshake = Duration::from_micros(4 * self.state.lock().weather.delay_us_max);
+        tokio::time::sleep(handshake).await;
+        if wanted.strong_count() > 0 {
+            self.state.lock().dead.remove(&(from, to, lane));
+            receiver.receive(Inbound::Reconnected { to, lane });
+        }
+    }
+
     /// Repairs all links.
     pub fn heal(&self) {
         let mut state = self.state.lock();
         state.cut.clear();
         state.hushed.clear();
+        state.black_holes.clear();
     }
 
     /// Waits while a link is silent. Returns whether it was repaired in time.
@@ -151,7 +216,8 @@ impl SimulatedNetwork {
         }
         let spread = delay_us_max.saturating_sub(delay_us_min) + 1;
         let delay_us = delay_us_min + simulated_u64().unwrap_or(0) % spread;
-        Some(Duration::from_micros(if one_in(stall_one_in) { delay_us * 20 } else { delay_us }))
+        let extra = state.extra_delays.get(&(from, to)).copied().unwrap_or_default();
+        Some(extra + Duration::from_micros(if one_in(stall_one_in) { delay_us * 20 } else { delay_us }))
     }
 
     fn receiver(&self, from: NodeId, to: NodeId) -> Option<Arc<dyn Receiver>> {
@@ -209,10 +275,15 @@ enum Next {
 impl SimulatedLink {
     /// Waits for the next frame or the end of the connection; `None` once the sender is dropped.
     async fn next(&self, frames: &mut mpsc::Receiver<Bytes>) -> Option<Next> {
-        tokio::select! {
-            biased;
-            () = self.ended.notified() => Some(Next::End),
-            frame = frames.recv() => frame.map(Next::Frame),
+        loop {
+            let frame = tokio::select! {
+                biased;
+                () = self.ended.notified() => return Some(Next::End),
+                frame = frames.recv() => frame?,
+            };
+            if !self.network.swallows((self.from, self.to, self.lane), &frame) {
+                return Some(Next::Frame(frame));
+            }
         }
     }
 
@@ -268,6 +339,10 @@ impl SimulatedLink {
         let (departed, mut arriving) = mpsc::channel(window);
         let departing = async {
             while let Some(next) = self.next(&mut frames).await {
+                let bytes_per_s = self.network.state.lock().bytes_per_s;
+                if let (Next::Frame(frame), Some(bytes_per_s)) = (&next, bytes_per_s) {
+                    tokio::time::sleep(Duration::from_secs(frame.len() as u64) / bytes_per_s).await;
+                }
                 let due = self.due();
                 // The receiving half lives as long as this future, so sending cannot fail.
                 let _arrives = departed.send((due, next)).await;
@@ -296,6 +371,8 @@ impl Network for SimulatedNode {
         let window = {
             let mut state = self.network.state.lock();
             state.ways.push((peer, Arc::downgrade(&ended)));
+            state.connections.insert((self.node, peer, lane), Connection { receiver: receiver.clone(), redial: None });
+            state.dead.remove(&(self.node, peer, lane));
             state.window
         };
         let way = SimulatedLink { network: self.network.clone(), from: self.node, to: peer, lane, receiver, ended };
@@ -309,6 +386,16 @@ impl Network for SimulatedNode {
             }
         }));
         sender
+    }
+
+    fn redial(&self, peer: NodeId, lane: Lane, is_wanted: bool) {
+        let id = (self.node, peer, lane);
+        if let Some(Connection { receiver, redial }) = self.network.state.lock().connections.get_mut(&id) {
+            *redial = is_wanted.then(Arc::default);
+            if let Some(wanted) = redial {
+                drop(spawn(self.network.clone().redial(id, Arc::downgrade(wanted), receiver.clone())));
+            }
+        }
     }
 
     fn ask(&self, peer: NodeId, question: Bytes) -> BoxFuture<'static, Result<Bytes, NoAnswer>> {

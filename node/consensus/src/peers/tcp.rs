@@ -2,20 +2,31 @@
 //!
 //! After the handshake, frames flow only from the caller to the called node. The caller reads from the connection
 //! only to notice its end.
+//!
+//! A connection that seems dead stays in use while its replacement is opened, because it may only have lost a packet.
 
 use super::{
-    ConnectOptions, Enquiry, FRAMES_IN_FLIGHT_MAX, Inbound, Lane, Network, NoAnswer, Receiver, Roster,
-    handshake::{Identity, Purpose, Welcome, greet},
+    ConnectOptions, Enquiry, FRAMES_IN_FLIGHT_MAX, Inbound, Lane, LinkHealth, Network, NoAnswer, Receiver, Roster,
+    handshake::{Identity, Purpose, Welcome, greet, greet_eagerly, read_message, tune_remote},
+    packet_loss,
     remote_roster::{RemoteRoster, Traffic, UnknownRemote},
-    tls::Connection,
+    tls::{Connection, explained},
 };
 use bytes::{Buf, Bytes};
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use sojourn_core::{NodeId, region::RegionState};
-use std::{io, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    io,
+    os::fd::{AsRawFd, RawFd},
+    sync::{Arc, Weak},
+    time::Duration,
+};
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    sync::mpsc,
+    io::{AsyncReadExt, AsyncWrite, AsyncWriteExt},
+    sync::{mpsc, watch},
+    time::{Instant, sleep, timeout},
 };
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -27,22 +38,25 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(8);
 pub(super) const RETRY_MIN: Duration = Duration::from_millis(20);
 /// The longest such pause.
 pub(super) const RETRY_MAX: Duration = Duration::from_millis(500);
+/// How often a connection in use reports its packet loss.
+const LOSS_SAMPLE_EVERY: Duration = Duration::from_secs(5);
 
 /// The network between the nodes of one region, or that to the nodes of other regions.
 pub struct TcpNetwork {
     directory: Directory,
     calling: ConnectOptions,
+    redials: Mutex<BTreeMap<(NodeId, Lane), Weak<watch::Sender<bool>>>>,
 }
 
 impl TcpNetwork {
     /// A network that finds peers of this region in `roster` and opens connections according to `calling`.
     pub fn new(identity: Identity, roster: Arc<Roster>, calling: ConnectOptions) -> Self {
-        Self { directory: Directory::Region(identity, roster), calling }
+        Self { directory: Directory::Region(identity, roster), calling, redials: Mutex::default() }
     }
 
     /// The same for nodes of other regions. Their numbers are those of [`RemoteRoster::number`].
     pub fn abroad(roster: Arc<RemoteRoster>, calling: ConnectOptions) -> Self {
-        Self { directory: Directory::World(roster), calling }
+        Self { directory: Directory::World(roster), calling, redials: Mutex::default() }
     }
 }
 
@@ -50,8 +64,17 @@ impl Network for TcpNetwork {
     fn open(&self, peer: NodeId, lane: Lane, receiver: Arc<dyn Receiver>) -> mpsc::Sender<Bytes> {
         let (sender, frames) = mpsc::channel(FRAMES_IN_FLIGHT_MAX);
         let (directory, calling) = (self.directory.clone(), self.calling.clone());
-        tokio::spawn(PeerConnection { directory, calling, peer, lane, receiver }.run(frames));
+        let (redial, mut redials) = (Arc::default(), self.redials.lock());
+        redials.retain(|_, redial| redial.strong_count() > 0);
+        redials.insert((peer, lane), Arc::downgrade(&redial));
+        tokio::spawn(PeerConnection { directory, calling, peer, lane, receiver, redial }.run(frames));
         sender
+    }
+
+    fn redial(&self, peer: NodeId, lane: Lane, is_wanted: bool) {
+        if let Some(redial) = self.redials.lock().get(&(peer, lane)).and_then(Weak::upgrade) {
+            redial.send_replace(is_wanted);
+        }
     }
 
     fn ask(&self, peer: NodeId, question: Bytes) -> BoxFuture<'static, Result<Bytes, NoAnswer>> {
@@ -79,6 +102,13 @@ impl Directory {
         match self {
             Self::Region(_, roster) => roster.address(peer),
             Self::World(roster) => roster.address(peer),
+        }
+    }
+
+    fn links(&self) -> &LinkHealth {
+        match self {
+            Self::Region(_, roster) => &roster.links,
+            Self::World(roster) => &roster.links,
         }
     }
 
@@ -114,19 +144,41 @@ struct PeerConnection {
     peer: NodeId,
     lane: Lane,
     receiver: Arc<dyn Receiver>,
+    /// Whether the link layer wants a new connection.
+    redial: Arc<watch::Sender<bool>>,
+}
+
+struct Opened {
+    stream: Connection,
+    /// Whether the answer to the greeting was read.
+    is_welcomed: bool,
+}
+
+/// Why a connection that the peer had accepted is no longer used.
+enum Closed {
+    Broken,
+    Replaced(Opened),
+    /// There is no sender any more.
+    Unused,
+}
+
+fn accepted(welcome: Welcome) -> io::Result<()> {
+    match welcome {
+        Welcome::Frames => Ok(()),
+        Welcome::Refused(reason) => Err(io::Error::new(io::ErrorKind::PermissionDenied, reason)),
+        Welcome::Answer(_) => Err(io::Error::other("unexpected handshake response from the peer")),
+    }
 }
 
 impl PeerConnection {
     async fn run(self, mut frames: mpsc::Receiver<Bytes>) {
-        let (mut retry, mut refused) = (RETRY_MIN, None);
+        let (mut retry, mut refused, mut may_be_eager) = (RETRY_MIN, None, false);
         loop {
-            match self.connect().await {
-                Ok(connected) => {
-                    (retry, refused) = (RETRY_MIN, None);
-                    if !self.carry(connected, &mut frames).await {
-                        return;
-                    }
-                }
+            let closed = self.serve(may_be_eager, &mut frames).await;
+            may_be_eager = closed.as_ref().err().is_none_or(|error| error.kind() == io::ErrorKind::TimedOut);
+            match closed {
+                Ok(false) => return,
+                Ok(true) => (retry, refused) = (RETRY_MIN, None),
                 Err(error) if error.kind() == io::ErrorKind::PermissionDenied && !is_starting(&error) => {
                     let reason = Some(error.to_string());
                     // Logged once per reason, not at every attempt.
@@ -151,43 +203,118 @@ impl PeerConnection {
         }
     }
 
-    async fn connect(&self) -> io::Result<Connection> {
-        let unknown = || io::Error::new(io::ErrorKind::NotFound, "its address is not known");
-        // A node that has just started is asked by other regions before it knows where they are. Its answers wait for that.
-        let until = tokio::time::Instant::now() + CONNECT_TIMEOUT;
-        while matches!(&self.directory, Directory::World(roster) if roster.address(self.peer).is_none())
-            && tokio::time::Instant::now() < until
-        {
-            tokio::time::sleep(RETRY_MIN).await;
-        }
-        let address = self.directory.address(self.peer).ok_or_else(unknown)?;
-        let purpose = self.directory.purpose(self.lane).ok_or_else(unknown)?;
-        match greet((&self.calling, &address), purpose, self.directory.timeout()).await? {
-            (stream, Welcome::Frames) => Ok(stream),
-            (_, Welcome::Refused(reason)) => Err(io::Error::new(io::ErrorKind::PermissionDenied, reason)),
-            (_, Welcome::Answer(_)) => Err(io::Error::other("unexpected handshake response from the peer")),
+    /// Sends frames on a connection and its replacements until one breaks. Returns `false` if there is no sender any more.
+    async fn serve(&self, may_be_eager: bool, frames: &mut mpsc::Receiver<Bytes>) -> io::Result<bool> {
+        let (mut opened, mut replaced) = (self.connect(may_be_eager).await?, None);
+        loop {
+            if self.redial.send_replace(false) || replaced.is_some() {
+                // The link layer sends these again, after those that came before.
+                (0..frames.len()).for_each(|_| drop(frames.try_recv()));
+                self.receiver.receive(Inbound::Reconnected { to: self.peer, lane: self.lane });
+            }
+            match self.carry(&mut opened, replaced.take(), frames).await? {
+                Closed::Replaced(new) => replaced = Some(std::mem::replace(&mut opened, new).stream),
+                Closed::Broken => return Ok(true),
+                Closed::Unused => return Ok(false),
+            }
         }
     }
 
-    /// Sends frames until the connection breaks. Returns `false` if there is no sender any more.
-    async fn carry(&self, stream: Connection, frames: &mut mpsc::Receiver<Bytes>) -> bool {
-        let (mut back, mut out) = tokio::io::split(stream);
-        let mut nothing = [0];
+    async fn connect(&self, may_be_eager: bool) -> io::Result<Opened> {
+        let unknown = || io::Error::new(io::ErrorKind::NotFound, "its address is not known");
+        // A node that has just started is asked by other regions before it knows where they are. Its answers wait for that.
+        let until = Instant::now() + CONNECT_TIMEOUT;
+        while matches!(&self.directory, Directory::World(roster) if roster.address(self.peer).is_none())
+            && Instant::now() < until
+        {
+            sleep(RETRY_MIN).await;
+        }
+        let address = self.directory.address(self.peer).ok_or_else(unknown)?;
+        let purpose = self.directory.purpose(self.lane).ok_or_else(unknown)?;
+        let (called, limit) = ((&self.calling, address.as_str()), self.directory.timeout());
+        let is_remote = matches!(self.directory, Directory::World(_));
+        // After an outage, one round trip can decide whether a lease is renewed in time.
+        let is_eager = may_be_eager && is_remote && *self.redial.borrow();
+        let stream = if is_eager {
+            greet_eagerly(called, purpose, limit).await?
+        } else {
+            let (stream, welcome) = greet(called, purpose, limit).await?;
+            accepted(welcome).map(|()| stream)?
+        };
+        if is_remote {
+            tune_remote(stream.tcp(), self.lane);
+        }
+        Ok(Opened { stream, is_welcomed: !is_eager })
+    }
+
+    /// Opens another connection whenever that is wanted, until it succeeds.
+    async fn replacement(&self) -> Opened {
+        let mut redial = self.redial.subscribe();
         loop {
-            let frame = tokio::select! {
+            drop(redial.wait_for(|is_wanted| *is_wanted).await);
+            let connected = tokio::select! {
                 biased;
-                // The other side never sends anything, so whatever this read returns means that the connection has
-                // ended.
-                _ended = back.read(&mut nothing) => return true,
-                frame = frames.recv() => frame,
+                _cancelled = redial.wait_for(|is_wanted| !is_wanted) => continue,
+                connected = self.connect(true) => connected,
             };
-            let Some(body) = frame else { return false };
+            match connected {
+                Ok(opened) => return opened,
+                Err(_) => sleep(RETRY_MAX).await,
+            }
+        }
+    }
+
+    async fn carry(
+        &self,
+        Opened { stream, is_welcomed }: &mut Opened,
+        replaced: Option<Connection>,
+        frames: &mut mpsc::Receiver<Bytes>,
+    ) -> io::Result<Closed> {
+        let socket = stream.tcp().as_raw_fd();
+        let (mut back, out) = tokio::io::split(stream);
+        let watching = async {
+            if !*is_welcomed {
+                accepted(timeout(self.directory.timeout(), read_message(&mut back)).await?.map_err(explained)?)?;
+            }
+            // Only now, or the peer would fail its calls. The reset discards what the kernel still has to send.
+            if let Some(replaced) = replaced {
+                let _is_broken = rustix::net::sockopt::set_socket_linger(replaced.tcp(), Some(Duration::ZERO));
+            }
+            tokio::select! {
+                biased;
+                // The peer sends nothing more, so any result means that the connection has ended.
+                _ended = back.read_u8() => Ok(Closed::Broken),
+                opened = self.replacement() => Ok(Closed::Replaced(opened)),
+            }
+        };
+        tokio::select! {
+            biased;
+            closed = watching => closed,
+            closed = self.write_frames(out, socket, frames) => Ok(closed),
+        }
+    }
+
+    async fn write_frames(
+        &self,
+        mut out: impl AsyncWrite + Unpin,
+        socket: RawFd,
+        frames: &mut mpsc::Receiver<Bytes>,
+    ) -> Closed {
+        let (mut sampled, mut sent_before, mut lost_before) = (Instant::now(), 0, 0);
+        loop {
+            let Some(body) = frames.recv().await else { return Closed::Unused };
             // The size of a frame is bounded by the outbox.
             let length = u32::try_from(body.len()).unwrap_or(u32::MAX).to_le_bytes();
             let mut whole = Buf::chain(&length[..], body);
             let sent_bytes = whole.remaining() as u64;
             if out.write_all_buf(&mut whole).await.is_err() || out.flush().await.is_err() {
-                return true;
+                return Closed::Broken;
+            }
+            if sampled.elapsed() >= LOSS_SAMPLE_EVERY {
+                let (sent, lost) = packet_loss::counters(socket).unwrap_or((sent_before, lost_before));
+                let links = self.directory.links();
+                links.note_packets(self.peer, sent.wrapping_sub(sent_before), lost.saturating_sub(lost_before));
+                (sampled, sent_before, lost_before) = (Instant::now(), sent, lost);
             }
             if let Directory::World(roster) = &self.directory {
                 roster.count(self.peer, Traffic { sent_bytes, received_bytes: 0 });
@@ -198,7 +325,7 @@ impl PeerConnection {
     /// Drops frames for the duration of `pause` and reports each as lost. Returns `false` if there is no sender any
     /// more.
     async fn refuse_for(&self, pause: Duration, frames: &mut mpsc::Receiver<Bytes>) -> bool {
-        let until = tokio::time::Instant::now() + pause;
+        let until = Instant::now() + pause;
         loop {
             match tokio::time::timeout_at(until, frames.recv()).await {
                 Ok(Some(_frame)) => self.receiver.receive(Inbound::Lost { to: self.peer, lane: self.lane }),

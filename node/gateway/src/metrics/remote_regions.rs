@@ -38,7 +38,7 @@ impl RemoteSources {
         }
         let help = "1 while the region is not directly reachable and its traffic is relayed through another region.";
         let detours = make.gauges("abroad_detour", &["region", "through"], help)?;
-        for (region, through) in self.roster.detours() {
+        for (region, through) in self.roster.relays() {
             detours.with_label_values(&[name(region), name(through)]).set(1);
         }
         let sent =

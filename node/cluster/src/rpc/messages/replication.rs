@@ -100,6 +100,17 @@ pub struct Batch {
     pub turned: SlotSet,
 }
 
+/// Logouts that overtake the backlog of a stream.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Expedite {
+    /// The number of the stream.
+    pub stream: u64,
+    /// See [`Batch::acts`].
+    pub acts: HomeEpochs,
+    /// For each logout, the index of its entry, and the records of its command as of that entry or later.
+    pub logouts: Vec<(u64, Vec<(Key, Record)>)>,
+}
+
 /// Asks for a page of a full copy.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CopyRequest {
@@ -221,6 +232,7 @@ wire_struct!(DigestRequest { shard, slots });
 wire_struct!(Digests { index, homes, slots });
 wire_struct!(Follow { stream, shard, slots, cursor, cursor_slots, window_bytes, @11 residency, @12 whole });
 wire_enum!(FollowReply { 0 => Streaming, 1 => CopyFirst { begin, slots }, 2 => NotLeader { leader }, 3 => Bounded { slots } });
+wire_struct!(Expedite { stream, acts, logouts });
 wire_struct!(Tick { stream, taken_bytes, logged_index, ping_ms });
 wire_struct!(Batch { after, next, as_of, echo_ms, end_index, is_awaited, acts, records, @12 edits, @12 old_stores, turned });
 wire_struct!(CopyRequest { shard, begin, span, @11 residency });

@@ -99,6 +99,21 @@ async fn frames_arrive_in_order_and_a_loss_is_told() {
 }
 
 #[tokio::test]
+async fn a_redial_reports_no_loss_on_either_side() {
+    let ((address, mut heard), roster, (ears, mut own)) = (server(None).await, Roster::new(0), ears());
+    roster.expect(NodeId(1), address);
+    let identity = Identity { region: "na".to_owned(), node: NodeId(2), disk: 2 };
+    let network = TcpNetwork::new(identity, Arc::new(roster), ConnectOptions::default());
+    let frames = network.open(NodeId(1), Lane::Fast, ears);
+    for _connection in 0..5 {
+        frames.send(Bytes::from_static(b"frame")).await.expect("open");
+        assert!(matches!(heard.recv().await, Some(Inbound::Frame { .. })));
+        network.redial(NodeId(1), Lane::Fast, true);
+        assert!(matches!(own.recv().await, Some(Inbound::Reconnected { .. })));
+    }
+}
+
+#[tokio::test]
 async fn strangers_are_refused_and_frames_to_them_are_lost() {
     let (address, _heard) = server(None).await;
     let (_way, mut own) = call(("eu", Lane::Fast), &address, None);
