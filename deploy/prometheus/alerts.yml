@@ -149,6 +149,30 @@ groups:
         annotations:
           summary: "a certificate expires soon or has expired: {{ $labels.about }}"
           runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/certificates.md
+      - alert: SojournLinkStalled
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="link_stalled"})
+        for: 1m
+        annotations:
+          summary: "the {{ $labels.about }} is stalled"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/links.md
+      - alert: SojournLinkRelayed
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="link_relayed"})
+        for: 5m
+        annotations:
+          summary: "the {{ $labels.about }} is relayed"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/links.md
+      - alert: SojournLinkLossy
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="link_lossy"})
+        for: 15m
+        annotations:
+          summary: "the {{ $labels.about }} loses packets"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/links.md
+      - alert: SojournDnsFailing
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="dns"})
+        for: 5m
+        annotations:
+          summary: "{{ $labels.about }} is failing or slow"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/links.md
       - alert: SojournCopiesOld
         expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="lag"})
         for: 1m

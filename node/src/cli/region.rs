@@ -97,11 +97,7 @@ enum Act {
 pub async fn run(args: RegionArgs) -> anyhow::Result<()> {
     let client = Client::new(&args.node);
     match args.act {
-        Act::Status(shown) => {
-            shown
-                .run(&client, async |client: &Client| client.call(operations::get_regions()).await, status::regions)
-                .await
-        }
+        Act::Status(shown) => shown.run(&client, status::fetch, status::with_problems).await,
         Act::Areas(args) => areas::run(&client, args).await,
         Act::Failover(args) => failover::fail_over(&client, args).await,
         Act::Failback(args) => failover::fail_back(&client, args).await,

@@ -38,6 +38,10 @@ kinds! {
     CONTROLLER: "controller", "controllers", "SojournControllerUnhealthy", "5m", "the @ keeps failing or is stuck";
     CLOCK_OFF: "clock_off", "clocks", "SojournClockWrong", "1m", "clock skew on @";
     CERTIFICATE: "certificate", "certificates", "SojournCertificateEnds", "5m", "a certificate expires soon or has expired: @";
+    LINK_STALLED: "link_stalled", "links", "SojournLinkStalled", "1m", "the @ is stalled";
+    LINK_RELAYED: "link_relayed", "links", "SojournLinkRelayed", "5m", "the @ is relayed";
+    LINK_LOSSY: "link_lossy", "links", "SojournLinkLossy", "15m", "the @ loses packets";
+    DNS: "dns", "links", "SojournDnsFailing", "5m", "@ is failing or slow";
     LAG: "lag", "lag", "SojournCopiesOld", "1m", "high replication lag for the sessions of @";
     NOT_IN_WORLD: "not_in_world", "regions", "SojournRegionRefused", "1m", "region @ cannot join the cluster";
     UNGUARDED: "unguarded", "regions", "SojournNoFailover", "15m", "automatic failover is unavailable (@)";

@@ -18,6 +18,7 @@ mod lag;
 mod latency;
 mod leaders;
 mod leads;
+mod links;
 mod logins;
 mod memory;
 mod migrations;

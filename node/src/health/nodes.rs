@@ -1,6 +1,6 @@
 //! Nodes that are down or not ready, and those that must not be lost until they are back.
 
-use super::{controllers, kinds, remedy, thresholds::Thresholds};
+use super::{controllers, kinds, links, remedy, thresholds::Thresholds};
 use sojourn_admin::{Seen, SeenRegion, api::Member};
 use sojourn_gateway::health::Finding;
 
@@ -10,7 +10,7 @@ pub fn judge(seen: &Seen, _: &Thresholds) -> Option<Vec<Finding>> {
         let problem = format!("The node at {} is running but not ready to serve sessions.", node.http);
         kinds::NODE_STARTING.critical(&node.node, problem, remedy::what_it_waits_for(&node.http))
     });
-    let unhealthy = seen.nodes.iter().flat_map(controllers::of_node);
+    let unhealthy = seen.nodes.iter().flat_map(|node| controllers::of_node(node).chain(links::of_node(node)));
     let findings: Vec<Finding> =
         seen.regions.iter().flat_map(|region| of_region(seen, region)).chain(waiting).chain(unhealthy).collect();
     (!seen.regions.is_empty() || !findings.is_empty()).then_some(findings)

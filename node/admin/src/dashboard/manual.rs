@@ -8,7 +8,7 @@ macro_rules! pages {
 }
 
 /// The URL path and the text of each page.
-pub const PAGES: [(&str, &str); 35] = pages![
+pub const PAGES: [(&str, &str); 36] = pages![
     "runbooks/README.md",
     "runbooks/areas.md",
     "runbooks/certificates.md",
@@ -22,6 +22,7 @@ pub const PAGES: [(&str, &str); 35] = pages![
     "runbooks/lag.md",
     "runbooks/latency.md",
     "runbooks/leaders.md",
+    "runbooks/links.md",
     "runbooks/logins.md",
     "runbooks/memory.md",
     "runbooks/migrations.md",

@@ -2,6 +2,7 @@
 
 mod control;
 mod controllers;
+mod links;
 mod maker;
 mod node;
 mod observer;
@@ -85,6 +86,7 @@ impl Metrics {
         }
         node::measure(&make, &self.totals, Some(&self.node))?;
         controllers::measure(&make, &self.node.controllers.health())?;
+        links::measure(&make, &self.node, self.abroad.as_ref())?;
         if let Some(abroad) = &self.abroad {
             abroad.measure(&make, &self.node)?;
         }

@@ -1,10 +1,39 @@
 //! The output of `sojourn region status`.
 
-use super::drain;
+use super::{Client, drain, operations};
+use crate::cli::doctor::problems;
 use crate::cli::output::{or_dash, phase_label, table};
+use serde::Serialize;
 use sojourn_admin::api::{Acts, Cut, Orphans, RegionStatus, Regions, Stage, Stray, Voter};
-use sojourn_gateway::notation::{about, show_duration};
+use sojourn_gateway::{
+    health::Finding,
+    notation::{about, show_duration},
+};
 use std::collections::BTreeMap;
+
+/// The kinds of findings that the table does not show: a region serves despite them.
+const NETWORK_FINDINGS: [&str; 5] = ["lag", "link_stalled", "link_relayed", "link_lossy", "dns"];
+
+/// The regions, and the network problems of the one that is queried.
+#[derive(Serialize)]
+#[serde(transparent)]
+pub struct Overview {
+    regions: Regions,
+    #[serde(skip)]
+    findings: Vec<Finding>,
+}
+
+pub async fn fetch(client: &Client) -> anyhow::Result<Overview> {
+    let (regions, own) = tokio::join!(client.call(operations::get_regions()), client.call(operations::get_status()));
+    let findings = own.into_iter().flat_map(|own| own.findings).map(|alert| alert.finding);
+    let findings = findings.filter(|finding| NETWORK_FINDINGS.contains(&finding.kind.as_str())).collect();
+    Ok(Overview { regions: regions?, findings })
+}
+
+pub fn with_problems(overview: &Overview) -> String {
+    let gap = if overview.findings.is_empty() { "" } else { "\n" };
+    format!("{}{gap}{}", regions(&overview.regions), problems(overview.findings.iter()))
+}
 
 /// A table with one line per region, followed by details about some of them.
 pub fn regions(status: &Regions) -> String {
