@@ -42,7 +42,10 @@ async fn with_backlog(seed: u64) -> World {
     world.save_in_na(0).await;
     sleep(seconds(3)).await;
     world.wan.set_bandwidth(Some(50_000));
-    futures::future::join_all(BACKLOG.map(|number| world.save_in_na(number))).await;
+    for number in BACKLOG {
+        world.save_in_na(number).await;
+        sleep(Duration::from_millis(20)).await;
+    }
     world
 }
 

@@ -57,9 +57,7 @@ impl Link {
         }
         let waiting_since = self.outgoing[FAST].waiting_since.into_iter().chain(self.probe_pending).min();
         if self.choice.is_trusted && waiting_since.is_some_and(|since| since + self.timeout() < now) {
-            // Inside a region, a probe of the relay takes no time.
-            let relay = self.relays().first().copied().filter(|_| self.options.scope == Scope::Remote);
-            self.suspect(relay, now);
+            self.suspect(self.relays().first().copied(), now);
         }
         self.watch_bulk(now);
         if self.choice.is_healthy() {
@@ -102,7 +100,8 @@ impl Link {
     }
 
     fn suspect(&mut self, relay: Option<NodeId>, now: Instant) {
-        self.choice.suspect(relay, now);
+        // Inside a region, it takes no time to probe the relay first.
+        self.choice.suspect(relay.filter(|_| self.options.scope == Scope::Remote), now);
         self.assign_paths(now);
         self.search(now);
     }
@@ -151,7 +150,7 @@ impl Link {
     /// When the peer begins to relay, the answers to its calls should not wait until this node notices the fault too.
     pub(super) fn follow_peer(&mut self, relay: NodeId, now: Instant) {
         let has_begun = self.peer_relayed.replace(now).is_none_or(|last| last + 2 * PROBE_EVERY < now);
-        if has_begun && self.choice.is_healthy() && self.options.scope == Scope::Remote {
+        if has_begun && self.choice.is_healthy() {
             self.suspect(Some(relay), now);
         }
     }
