@@ -76,7 +76,7 @@ impl Health {
 
     /// A limit of [`sojourn_core::timing`], lengthened while links are slow.
     pub fn scale(&self, limit: Duration) -> Duration {
-        self.roster.slow_links.scale(limit)
+        self.roster.links.scale(limit)
     }
 
     pub fn region(&self, region: RegionId) -> RegionHealth {
