@@ -103,11 +103,17 @@ impl Cluster {
             world
         });
         let cluster = Self { regions: regions.collect(), wan, servers: Mutex::default() };
-        cluster.set_delay(scenario.delay);
+        cluster.set_delay(scenario.delay, scenario.far_region);
         cluster
     }
 
-    pub fn set_delay(&self, one_way: Duration) {
+    pub fn set_delay(&self, longest: Duration, far_region: Option<usize>) {
+        let one_way = if far_region.is_some() { longest / 4 } else { longest };
+        for (from, to) in Node::all().flat_map(|from| Node::all().map(move |to| (from, to))) {
+            if far_region.is_some_and(|far| far == from.region || far == to.region) {
+                self.wan.set_extra_delay(from.id(), to.id(), longest - one_way);
+            }
+        }
         let [delay_us_min, delay_us_max] = [one_way, one_way + JITTER].map(|delay| delay.as_micros() as u64);
         self.wan.set_weather(Weather { delay_us_min, delay_us_max, ..Weather::default() });
     }

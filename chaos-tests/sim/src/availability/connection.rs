@@ -130,7 +130,7 @@ fn finish_first(run: &Run, waiting: &mut VecDeque<Call>, result: Result<Reply, S
 pub fn check(run: &Run, request: Request, command: &str, result: &Result<Reply, String>) {
     let request = Request { ended: run.now(), error: result.as_ref().err().cloned(), ..request };
     let (queued, took) = (request.first_in_line - request.sent, request.ended - request.first_in_line);
-    let details = format!("{command} on {} took {took:.2?} after {queued:.2?} in line: {result:?}", request.node);
+    let details = format!("{command:.160} on {} took {took:.2?} after {queued:.2?} in line: {result:?}", request.node);
     run.ledger.note(format_args!("{details}"));
     run.ledger.count(format!("requests judged: {:?}", request.operation));
     // Looking at all nodes is too slow for every request.

@@ -5,7 +5,7 @@ use super::{
     changes::LastChanges,
     cluster::JITTER,
     finding::Symptom,
-    request::{Exposure, Operation, Request},
+    request::{Exposure, Home, Operation, Request},
     scenario::{DELAY_MAX, Fault, Scenario, seconds},
 };
 use sojourn_core::policy::Consistency;
@@ -155,6 +155,7 @@ fn allowance(scenario: &Scenario, request: &Request, outage: &Range<Duration>, c
         (Fault::DelayJump, _) => {
             Allowance { round_trips: request.may_use_replicas(scenario).into(), ..Allowance::default() }
         }
+        (Fault::Congestion, _) => of_congestion(scenario, request, outage),
         (fault, _) if fault.is_of_one_link() => of_cut_link(scenario, request, outage),
         // A new leader or primary recalls all read leases.
         _ if exposure == Exposure::Unrelated => {
@@ -175,6 +176,21 @@ fn allowance(scenario: &Scenario, request: &Request, outage: &Range<Duration>, c
             wait: left_until(outage.end + ELECTION),
             error: has_given_way(request) && exposure != Exposure::Inside,
         },
+    }
+}
+
+/// Only what travels in a stream waits for the backlog: moves, and the writes of `ack = geo`. Logouts overtake it.
+fn of_congestion(scenario: &Scenario, request: &Request, outage: &Range<Duration>) -> Allowance {
+    let is_of_victim = matches!(request.exposure(scenario), Exposure::Inside | Exposure::Dependent);
+    let is_streamed = scenario.is_ack_geo || request.home == Home::Anywhere || request.may_be_rehomed(scenario);
+    let round_trips = request.may_use_replicas(scenario).into();
+    match request.operation {
+        _ if request.sent > outage.end => Allowance::default(),
+        _ if is_of_victim && is_streamed => {
+            Allowance { round_trips, wait: outage.end - request.sent, error: request.is_multiplexed }
+        }
+        Operation::Logout if is_of_victim => Allowance { round_trips: 2, wait: seconds(2), error: false },
+        _ => Allowance { round_trips, ..Allowance::default() },
     }
 }
 
@@ -240,7 +256,7 @@ fn of_lost_region(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::availability::{request::Home, scenario::Node};
+    use crate::availability::scenario::Node;
 
     /// eu has the fault from second 10 on.
     fn scenario(fault: Fault) -> Scenario {
@@ -253,6 +269,7 @@ mod tests {
             fault_at: seconds(10),
             heals: false,
             lasts: None,
+            far_region: None,
             lease: seconds(3),
             is_rehoming: false,
             second_fault_at: None,

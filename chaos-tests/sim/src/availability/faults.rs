@@ -2,14 +2,17 @@
 
 use super::{
     Run,
+    connection::Connection,
+    request::{Home, Operation},
     scenario::{DELAY_MAX, Fault, NODES_PER_REGION, Node, REGIONS, seconds},
 };
 use crate::{faults, world::End};
+use futures::future::join_all;
 use sojourn_core::NodeId;
 use std::{sync::Arc, time::Duration};
 use tokio::time::{sleep, sleep_until};
 
-pub async fn inject(run: &Run) {
+pub async fn inject(run: &Arc<Run>) {
     let region = &run.cluster.regions[run.scenario.victim.region];
     for outage in run.scenario.outages() {
         run.until(outage.start).await;
@@ -21,7 +24,8 @@ pub async fn inject(run: &Run) {
         run.until(outage.end).await;
         run.ledger.note(format_args!("HEAL"));
         run.cluster.wan.heal();
-        run.cluster.set_delay(run.scenario.delay);
+        run.cluster.set_delay(run.scenario.delay, run.scenario.far_region);
+        run.cluster.wan.set_bandwidth(None);
         faults::calm(region);
         faults::switch_on(region, 300, &mut run.rng.lock());
     }
@@ -36,7 +40,7 @@ pub async fn inject_second(run: &Run) {
     run.cluster.regions[region].end(machine, End::Process);
 }
 
-async fn begin(run: &Run, until: Duration) {
+async fn begin(run: &Arc<Run>, until: Duration) {
     let Node { region, machine } = run.scenario.victim;
     let (region, machines) = (&run.cluster.regions[region], 0..NODES_PER_REGION);
     match run.scenario.fault {
@@ -56,7 +60,11 @@ async fn begin(run: &Run, until: Duration) {
                 region.disk(machine).set_sync_delay(Some(Arc::new(|_| Box::pin(sleep(seconds(5))))));
             }
         }
-        Fault::DelayJump => run.cluster.set_delay(DELAY_MAX),
+        Fault::Firewall => {
+            Node::all_in(run.scenario.victim.region).for_each(|node| run.cluster.wan.forget_connections(node.id()))
+        }
+        Fault::Congestion => congest(run).await,
+        Fault::DelayJump => run.cluster.set_delay(DELAY_MAX, run.scenario.far_region),
         Fault::BriefPause | Fault::RegionFrozen => machines.for_each(|machine| region.stop(machine, true)),
         Fault::BriefPartition | Fault::RegionPartitioned => partition(run),
         Fault::LinkCut => cut_link(run, run.scenario.healthy_region()),
@@ -94,6 +102,19 @@ async fn begin(run: &Run, until: Duration) {
             }
         }
     }
+}
+
+async fn congest(run: &Arc<Run>) {
+    run.cluster.wan.set_bandwidth(Some(100_000));
+    let region = run.scenario.victim.region;
+    let write = async |number| {
+        // Compression halves it.
+        let value = String::from_iter((0..2_500).map(|_| format!("{:08x}", run.random(0..1 << 32))));
+        Connection::new(run, region)
+            .send(Operation::Login, Home::In(region), &format!("SET bulk:{number} {value}"))
+            .await
+    };
+    join_all((0..45).map(write)).await;
 }
 
 /// Cuts the link between the victim and the node so many steps after it.

@@ -67,6 +67,10 @@ pub enum Fault {
     CannotReceive,
     /// Each sync in a region takes 5 s.
     SlowDisks,
+    /// A region's firewall forgets its connections.
+    Firewall,
+    /// Links are limited to 100 kB/s, and a region writes what takes them about 5 s.
+    Congestion,
 }
 
 impl Fault {
@@ -75,7 +79,7 @@ impl Fault {
         match self {
             Self::None | Self::NodeKilled | Self::NodeFrozen | Self::DelayJump => None,
             Self::BriefPause | Self::BriefPartition | Self::NodeIsolated | Self::LocalLinkCut => None,
-            Self::LinkCut | Self::LinkCutOneWay | Self::LinkFlapping => None,
+            Self::LinkCut | Self::LinkCutOneWay | Self::LinkFlapping | Self::Firewall | Self::Congestion => None,
             Self::RegionKilled | Self::RegionFrozen | Self::RegionPartitioned => Some(seconds(5)),
             Self::RegionReturns | Self::SecondDeath | Self::ShorterLease => Some(seconds(5)),
             Self::CannotReceive => Some(seconds(8)),
@@ -122,6 +126,8 @@ pub struct Scenario {
     pub is_ack_geo: bool,
     /// Between regions, one way.
     pub delay: Duration,
+    /// The region whose links have that delay, if the link between the other two has only a quarter of it.
+    pub far_region: Option<usize>,
     pub shards: u32,
     pub lease: Duration,
     pub is_rehoming: bool,
@@ -161,6 +167,7 @@ impl Scenario {
             fault_at: Duration::from_millis(rng.random_range(8_000..12_000)),
             heals: rng.random(),
             lasts: None,
+            far_region: None,
             lease: DEFAULT_LEASE,
             is_rehoming: false,
             second_fault_at: None,
@@ -178,6 +185,7 @@ impl Scenario {
             lease: if rng.random_ratio(1, 4) && !is_lease_fixed { LONG_LEASE } else { DEFAULT_LEASE },
             is_rehoming: rng.random_ratio(1, 3),
             second_fault_at: rng.random_ratio(1, 5).then_some(second_fault_at),
+            far_region: rng.random_ratio(1, 3).then(|| rng.random_range(0..REGIONS.len())),
             ..self
         }
     }
@@ -211,6 +219,8 @@ impl Scenario {
             Fault::NodeIsolated | Fault::LocalLinkCut => (&[(0, 20)], 25),
             Fault::DelayJump | Fault::LinkCut | Fault::LinkCutOneWay => (&[(0, 20)], 25),
             Fault::BriefPause | Fault::BriefPartition => (&[(0, 2)], 15),
+            Fault::Firewall => (&[(0, 1)], 15),
+            Fault::Congestion => (&[(0, 8)], 15),
             Fault::Flapping | Fault::LinkFlapping => (&[(0, 70)], 70),
             Fault::RegionReturns => (&[(0, 20)], 160),
             Fault::SecondDeath => (&[(0, 20), (35, NEVER)], 50),
@@ -256,6 +266,7 @@ impl fmt::Display for Scenario {
             "{fault} of {victim} at {fault_at:.2?}; {consistency:?}, ack {ack}, {delay:?}, leader {control_leader}"
         )?;
         write!(f, ", lease {:?}{}", self.lease, if self.is_rehoming { ", rehoming" } else { "" })?;
+        self.far_region.map_or(Ok(()), |far| write!(f, ", {} is far", REGIONS[far]))?;
         self.second_fault_at.map_or(Ok(()), |at| write!(f, "; {} killed at {at:.2?}", self.second_victim()))
     }
 }

@@ -66,7 +66,8 @@ impl Discovery {
         let latest = nodes.filter_map(|node| Some((self.peers.rpc.link(node)?.answered, node))).max();
         if let Some((_, node)) = latest.filter(|(answered, _)| answered.elapsed() < ASK_EVERY)
             && self.peers.supports(remote::OWN_LOCATION)
-            && let Ok(location) = self.peers.call(remote::OWN_LOCATION, node, &(), directory.scale(OVERDUE)).await
+            && let Ok(location) =
+                self.peers.call(remote::OWN_LOCATION, node, &(), directory.health.scale(OVERDUE)).await
         {
             return directory.believe(region, "(an open connection)", location, &ours);
         }
