@@ -11,4 +11,5 @@ pub mod peers;
 pub mod scale;
 pub mod sites;
 pub mod upgrade;
+pub mod users;
 pub mod world;

@@ -32,6 +32,8 @@ enum Commands {
     Sites(sojourn_chaos_tests::sites::SitesArgs),
     /// Replaces the build of a region's nodes one by one while users visit.
     Upgrade(sojourn_chaos_tests::upgrade::UpgradeArgs),
+    /// Measures the listing of a user's sessions, and what reading the user adds to a save.
+    Users(sojourn_chaos_tests::users::UsersArgs),
     /// Measures three regions with 80 ms between them.
     World(sojourn_chaos_tests::world::WorldArgs),
 }
@@ -47,6 +49,7 @@ fn main() -> ExitCode {
         Commands::Scale(args) => sojourn_chaos_tests::scale::run(&args),
         Commands::Sites(args) => sojourn_chaos_tests::sites::run(&args),
         Commands::Upgrade(args) => sojourn_chaos_tests::upgrade::run(&args),
+        Commands::Users(args) => sojourn_chaos_tests::users::run(&args),
         Commands::World(args) => sojourn_chaos_tests::world::run(&args),
     };
     match done {

@@ -88,6 +88,8 @@ ask!(destroy, DestroyRequest => DestroyResponse, Destroy => Destroy);
 ask!(read_user, ReadUserRequest => ReadUserResponse, ReadUser => ReadUser);
 ask!(move_session, MoveSessionRequest => MoveSessionResponse);
 ask!(revoke, RevokeRequest => RevokeResponse);
+ask!(list_user_sessions, ListUserSessionsRequest => ListUserSessionsResponse);
+ask!(end_user_sessions, EndUserSessionsRequest => EndUserSessionsResponse);
 ask!(count, CountRequest => CountResponse);
 ask!(clear, ClearRequest => ClearResponse);
 ask!(topology, TopologyRequest => TopologyResponse);

@@ -361,7 +361,7 @@ impl Client {
     }
 
     /// Makes a call that ends sessions under ids that it does not tell.
-    async fn end_many<Q: Ask>(&self, message: Q) -> Result<Q::Answer, Error> {
+    pub(crate) async fn end_many<Q: Ask>(&self, message: Q) -> Result<Q::Answer, Error> {
         let ended = self.call_everywhere(message).await;
         if let Some(cache) = self.near_cache() {
             cache.forget_all();

@@ -1,7 +1,6 @@
 //! Session ids. They are bearer credentials, so they are never printed.
 
 use bytes::Bytes;
-use ring::digest::{Context, SHA256};
 use sojourn_core::Slot;
 use std::fmt;
 
@@ -40,11 +39,7 @@ impl SessionId {
     /// Returns a hash of the id as 32 hex digits. It grants no access, so it is safe in pages, links and logs.
     /// [`Listing::find`](crate::Listing::find) looks a session up by its handle.
     pub fn handle(&self) -> String {
-        let mut digest = Context::new(&SHA256);
-        digest.update(b"sojourn device\0");
-        digest.update(&self.0);
-        let first = digest.finish().as_ref().first_chunk().copied().unwrap_or_default();
-        format!("{:032x}", u128::from_be_bytes(first))
+        sojourn_core::logins::handle(&self.0)
     }
 
     /// Returns the bytes of the id.

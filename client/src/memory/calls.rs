@@ -6,9 +6,10 @@ use sojourn_core::{
     Answer, Command, Key, Kind, Op, Outcome, Owner, Projection, Query, Refusal, RegionId, Request, Rules, Slot, Stamp,
     State, Token,
     command::MintedIds,
+    logins::sort_newest_first,
     minted_ids::{MintKey, Minted, Provenance, stated},
     policy::Policy,
-    query::{Cursor, RevocationsOf},
+    query::{Cursor, Filter, Line, PAGE_COUNT_MAX, RevocationsOf},
     region::DEFAULT_NAMESPACE as NAMESPACE,
     state::{Revocation, UserRevocation},
 };
@@ -22,6 +23,7 @@ use sojourn_proto::{
         calls::{
             Changes, Create, Get, List, MoveSession, Nothing, One, OwnerGiven, Patch, Put, Rename, Revoke, Update, User,
         },
+        users::{EndUserSessions, ListUserSessions, user_session},
         v1,
     },
     wire::{decode_all, encode},
@@ -165,6 +167,32 @@ impl<'a> Shard<'a> {
         let destroyed = self.end_all(&Op::LearnRevocations { known, count_max: u64::MAX })?;
         let acknowledged = vec![ADDRESS.to_owned()];
         Ok(Revoked { revocation_epoch, destroyed, shards: 1, acknowledged, pending: Vec::new(), bound_ms: Some(0) })
+    }
+
+    pub fn list_user_sessions(&self, call: &ListUserSessions) -> Result<v1::ListUserSessionsResponse, Failure> {
+        let lines = self.sessions_of(&call.user)?;
+        let sessions = lines.iter().map(|line| user_session(line, &call.current_id, ADDRESS.to_owned())).collect();
+        Ok(v1::ListUserSessionsResponse { sessions })
+    }
+
+    pub fn end_user_sessions(&mut self, call: &EndUserSessions) -> Result<v1::EndUserSessionsResponse, Failure> {
+        let mut ended = 0;
+        for line in self.sessions_of(&call.user)?.iter().filter(|line| call.selection.includes(&line.id)) {
+            ended += count(&self.apply(&self.key(&line.id)?, Op::Destroy)?);
+        }
+        Ok(v1::EndUserSessionsResponse { ended })
+    }
+
+    fn sessions_of(&self, user: &[u8]) -> Result<Vec<Line>, Failure> {
+        let filter = Filter { user: Some(user.into()), shows_last_use: true, ..Filter::default() };
+        let pages = self.list(List {
+            filter: Box::new(|_| filter),
+            page_size: PAGE_COUNT_MAX,
+            page_token: Default::default(),
+        })?;
+        let mut lines = Vec::from_iter(pages.into_iter().flat_map(|page| page.lines));
+        sort_newest_first(&mut lines);
+        Ok(lines)
     }
 
     pub fn clear(&mut self, _: Nothing) -> Result<Cleared, Failure> {

@@ -89,6 +89,20 @@ impl Sessions for Served {
         told(self.ask(request, |shard, call| shard.revoke(call)))
     }
 
+    async fn list_user_sessions(
+        &self,
+        request: Request<v1::ListUserSessionsRequest>,
+    ) -> Answer<v1::ListUserSessionsResponse> {
+        told(self.ask(request, |shard, call| shard.list_user_sessions(&call)))
+    }
+
+    async fn end_user_sessions(
+        &self,
+        request: Request<v1::EndUserSessionsRequest>,
+    ) -> Answer<v1::EndUserSessionsResponse> {
+        told(self.ask(request, |shard, call| shard.end_user_sessions(&call)))
+    }
+
     async fn count(&self, request: Request<v1::CountRequest>) -> Answer<v1::CountResponse> {
         told(self.ask(request, |shard, call| Ok(shard.count(call))))
     }

@@ -113,13 +113,20 @@ pub enum Condition {
     IfAbsent,
     /// Only if a live session exists (`XX`).
     IfPresent,
+    /// Only if the session has reached its idle deadline, and was neither deleted nor revoked.
+    IfExpired {
+        /// How long ago the caller read it. After a later use, the caller's value may be outdated.
+        idle_ms: u64,
+    },
+    /// As `IfAbsent`, for a new session that has to reuse an id. It lifts the protection of that id against late saves.
+    Restart,
 }
 
 impl Condition {
     pub(crate) fn is_met(self, exists: bool) -> bool {
         match self {
             Self::Always => true,
-            Self::IfAbsent => !exists,
+            Self::IfAbsent | Self::IfExpired { .. } | Self::Restart => !exists,
             Self::IfPresent => exists,
         }
     }

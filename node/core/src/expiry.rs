@@ -26,6 +26,9 @@ impl Times {
             Some(record) if !rules.absolute_moves => record.absolute_deadline,
             Some(_) | None => fresh,
         };
+        let start = current.and_then(|record| rules.logins.start_of(record));
+        let absolute_deadline =
+            absolute_deadline.min(start.map_or(NEVER, |at| at.saturating_add(rules.logins.lifetime_ms)));
         let after = |ms: u64| {
             let ms = rules.capped_ms(ms);
             (ms, stamp.saturating_add(ms))

@@ -22,6 +22,7 @@ pub mod ids;
 pub mod key_leases;
 pub mod lease;
 pub mod liveness;
+pub mod logins;
 pub mod merge;
 pub mod migration;
 pub mod minted_ids;

@@ -256,6 +256,26 @@ operations! {
         /// The names of the fields.
         names: Vec<Box<[u8]>>,
     } = Hash, "hash", [FIELDS];
+    /// [`Op::HashSet`] of fields from which the namespace reads the user or labels.
+    HashSetOwned {
+        /// Fields to set.
+        fields: Fields,
+        /// For `HSETNX`, which has one field.
+        only_new: bool,
+        /// The new user, who is empty for none; `None` keeps the current one.
+        user: Option<Box<[u8]>>,
+        /// Labels to set. An empty value removes its label.
+        labels: Fields,
+    } = Hash, "hash", [FIELDS CREATES STORES];
+    /// [`Op::HashRemove`] of such fields.
+    HashRemoveOwned {
+        /// The names of the fields.
+        names: Vec<Box<[u8]>>,
+        /// As in [`Op::HashSetOwned`].
+        user: Option<Box<[u8]>>,
+        /// Likewise.
+        labels: Fields,
+    } = Hash, "hash", [FIELDS];
     /// `HINCRBY`. Answers `Count`.
     HashIncrement {
         /// The field.
@@ -573,6 +593,13 @@ operations! {
         /// The sequence numbers that it may still send, ascending. The last one stands for all higher ones too.
         open: Vec<u64>,
     } = Own, "rights", [];
+    /// Gives a live session a user and labels that later saves leave in place. Answers `Count`: 0 if there is no session, else 1.
+    NameUser {
+        /// The user; empty for none.
+        user: Box<[u8]>,
+        /// All its labels.
+        labels: Fields,
+    } = Own, "patch", [FIELDS];
     /// Gives a session the user that its value names, and ends it if that user's revocation covers it. Answers `Count`: 0 if the
     /// session has changed or ended, else 1.
     SetOwner {
@@ -706,9 +733,10 @@ impl Op {
             }
             Self::ListPush { elements, .. } => Contents::Values(elements),
             Self::Create { kind, fields, .. } | Self::Restore { kind, fields, .. } => Contents::Fields(*kind, fields),
-            Self::Put { fields, .. } | Self::Patch { set: fields, .. } | Self::HashSet { fields, .. } => {
-                Contents::Fields(Kind::Hash, fields)
-            }
+            Self::Put { fields, .. }
+            | Self::Patch { set: fields, .. }
+            | Self::HashSet { fields, .. }
+            | Self::HashSetOwned { fields, .. } => Contents::Fields(Kind::Hash, fields),
             Self::CopyIn { view, .. } | Self::Move { step: MoveStep::Arrive { view, .. } } => {
                 Contents::Fields(view.kind, &mut view.fields)
             }
@@ -729,6 +757,15 @@ impl Op {
     /// Whether a client may create the session that it addresses by it.
     pub fn may_create(&self) -> bool {
         self.has(CREATES) && !matches!(self, Self::ListPush { only_existing: true, .. })
+    }
+
+    /// Whether session libraries save with it. Locks, counters and collections are written in other ways.
+    pub(crate) fn is_save(&self) -> bool {
+        match self {
+            Self::Set { condition, .. } => *condition != Condition::IfAbsent,
+            Self::HashSet { only_new, .. } | Self::HashSetOwned { only_new, .. } => !only_new,
+            op => matches!(op, Self::Create { .. } | Self::Put { .. } | Self::Patch { .. }),
+        }
     }
 
     /// Whether it deletes the session that it addresses, or may.

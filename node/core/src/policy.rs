@@ -3,6 +3,7 @@
 use crate::{
     command::{MintedIds, Rules},
     ids::{NamespaceId, Stamp},
+    logins::LoginRules,
     migration::Moving,
 };
 use std::collections::BTreeMap;
@@ -15,6 +16,8 @@ pub enum AfterDestroy {
     Create,
     /// Refused as long as the tombstone exists.
     Refuse,
+    /// If the session had a user, a `SET` may only create an anonymous one.
+    Anonymous,
 }
 
 /// How the values of strings are interpreted.
@@ -25,6 +28,24 @@ pub enum FieldsFormat {
     Opaque,
     /// JSON objects: user, labels and redacted fields are found by their paths.
     Json,
+    /// The same, and user and labels are also found in pickle, PHP's formats, MessagePack and the fields of hashes.
+    Auto,
+}
+
+impl FieldsFormat {
+    /// Whether values that are JSON are parsed.
+    pub fn reads_json(self) -> bool {
+        self != Self::Opaque
+    }
+}
+
+/// Limits on logins; 0 for none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LoginLimits {
+    /// The lifetime of sessions with client-supplied ids, counted from their creation.
+    pub lifetime_ms: u64,
+    /// How many sessions a user may have. A login beyond that ends the oldest.
+    pub sessions_per_user: u64,
 }
 
 /// Where sessions may be read.
@@ -218,6 +239,8 @@ pub struct Policy {
     pub logout_ack: LogoutAck,
     /// Former values of `touch_interval_ms`, each with the time until which leaders may have used it. Not a setting.
     pub former_touch_intervals: Vec<(Stamp, Option<u64>)>,
+    /// How long logins last, and how many a user may have.
+    pub login_limits: LoginLimits,
 }
 
 const MINUTE_MS: u64 = 60_000;
@@ -266,6 +289,7 @@ impl Default for Policy {
             consistency: Consistency::default(),
             logout_ack: LogoutAck::default(),
             former_touch_intervals: Vec::new(),
+            login_limits: LoginLimits::default(),
         }
     }
 }
@@ -288,7 +312,35 @@ impl Policy {
             minted_ids: if minted { MintedIds::New } else { MintedIds::UsedOnce { absolute_ms: self.absolute_ms } },
             migration_home: None,
             bypasses_migration: false,
+            logins: self.login_rules(minted),
         }
+    }
+
+    fn login_rules(&self, minted: bool) -> LoginRules {
+        // The other store of a migration keeps neither creation times nor tombstones.
+        if self.moving.migration.is_some() {
+            return LoginRules::default();
+        }
+        let LoginLimits { lifetime_ms, sessions_per_user } = self.login_limits;
+        let protects_logouts = self.after_destroy == AfterDestroy::Anonymous;
+        LoginRules {
+            lifetime_ms: if minted { 0 } else { lifetime_ms },
+            protects_logouts,
+            // It matters only with a lifetime. Left unset otherwise, the rules fit earlier formats.
+            reads_users: lifetime_ms > 0 && self.reads_users(),
+            records_logins: protects_logouts || sessions_per_user > 0,
+        }
+    }
+
+    /// The rules for ending a user's session so that no late save brings it back, whatever `after_destroy` says.
+    pub fn logout_rules(&self) -> Rules {
+        let rules = self.rules(false);
+        Rules { logins: LoginRules { protects_logouts: true, ..rules.logins }, ..rules }
+    }
+
+    /// Whether the user of a session is read from its contents.
+    pub fn reads_users(&self) -> bool {
+        self.fields.reads_json() && !self.user_path.is_empty()
     }
 
     /// The consistency in effect. During a store migration one region serves all sessions, without leases.

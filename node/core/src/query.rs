@@ -89,6 +89,10 @@ pub struct Filter {
     pub kind: Option<Kind>,
     /// Only ids that match this glob (Redis's syntax).
     pub pattern: Option<Box<[u8]>>,
+    /// Only sessions whose user is known.
+    pub has_user: bool,
+    /// Restricts nothing: [`View::written`] is the last use that the replica knows of, be it a write, a read or an extension.
+    pub shows_last_use: bool,
 }
 
 /// A read on one shard.

@@ -2,6 +2,7 @@
 
 use crate::{
     ids::{RegionId, Stamp},
+    logins::LoginRules,
     minted_ids::{self, Minted},
     policy::TOMBSTONE_MS_MIN,
 };
@@ -30,6 +31,8 @@ pub struct Rules {
     pub migration_home: Option<RegionId>,
     /// Set for a client's write that bypasses a store migration, as in phase 5. No leader proposes it in an earlier phase.
     pub bypasses_migration: bool,
+    /// The lifetime of sessions, and what is recorded of logins and logouts.
+    pub logins: LoginRules,
 }
 
 /// How a command treats the sessions whose ids Sojourn minted, whichever of its keys they are.
@@ -65,6 +68,7 @@ impl Rules {
             absolute_moves: true,
             refuse_after_destroy: true,
             tombstone_ms: absolute_ms.max(TOMBSTONE_MS_MIN),
+            logins: LoginRules { lifetime_ms: 0, ..self.logins },
             ..*self
         }
     }

@@ -260,7 +260,7 @@ async fn enter_namespace(door: &Door, region: &RegionState, caller: &Caller) -> 
 const PIPELINE: &str = "Pipeline";
 
 /// The calls that users may make who may only read.
-const READING: [&str; 7] = ["Get", "ReadUser", "Count", "List", "Watch", "Topology", PIPELINE];
+const READING: [&str; 8] = ["Get", "ReadUser", "ListUserSessions", "Count", "List", "Watch", "Topology", PIPELINE];
 
 /// The namespace that a user asks for, or else the first that is granted; and the user's name.
 async fn enter_as_user(

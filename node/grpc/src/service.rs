@@ -157,6 +157,21 @@ impl Sessions for SessionsService {
         noted(ending, revoking.await)
     }
 
+    async fn list_user_sessions(
+        &self,
+        request: Request<v1::ListUserSessionsRequest>,
+    ) -> Answer<v1::ListUserSessionsResponse> {
+        self.answer(request, |api, scope, call| Box::pin(api.list_user_sessions(scope, call))).await
+    }
+
+    async fn end_user_sessions(
+        &self,
+        request: Request<v1::EndUserSessionsRequest>,
+    ) -> Answer<v1::EndUserSessionsResponse> {
+        let ending = self.ending(&request, "session.revoke-others", &[("user", &request.get_ref().user)]);
+        noted(ending, self.answer(request, |api, scope, call| Box::pin(api.end_user_sessions(scope, call))).await)
+    }
+
     async fn count(&self, request: Request<v1::CountRequest>) -> Answer<v1::CountResponse> {
         self.answer(request, |api, scope, call| Box::pin(api.count(scope, call))).await
     }

@@ -1,10 +1,8 @@
 //! Sessions of other stores in Sojourn's terms, and the reverse.
 
-use sojourn_cluster::backend::json;
+use sojourn_cluster::backend::formats;
 use sojourn_core::{
-    Body, Incarnation, Kind, Life, Owner, Record, RegionId, Stamp, Version, View,
-    ids::NEVER,
-    policy::{FieldsFormat, Policy},
+    Body, Incarnation, Kind, Life, Owner, Record, RegionId, Stamp, Version, View, ids::NEVER, policy::Policy,
 };
 use sojourn_stores::StoredSession;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -48,11 +46,7 @@ pub fn version(stored: &StoredSession) -> u64 {
 
 /// The user and labels of a session, where the namespace says how to find them.
 pub fn owner(stored: &StoredSession, policy: &Policy) -> Option<Box<Owner>> {
-    if policy.fields != FieldsFormat::Json {
-        return None;
-    }
-    let document = stored.as_value().and_then(|value| serde_json::from_slice(value).ok())?;
-    Some(Box::new(json::owner(policy, &document)))
+    formats::owner_of(policy, stored.kind, &stored.fields).map(Box::new)
 }
 
 /// A session of Sojourn as another store keeps it; `None` if its fields are not at hand.
@@ -105,6 +99,7 @@ pub fn has_same_contents(one: &StoredSession, other: &StoredSession) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use sojourn_core::policy::FieldsFormat;
 
     #[test]
     fn a_session_comes_back_as_it_was() {

@@ -48,7 +48,7 @@ impl SessionMover {
     ) -> Result<(u64, Option<String>), Unavailable> {
         let namespace = served.namespace;
         let ended = if from.is_none() { self.end_listed(namespace, user).await? } else { 0 };
-        if served.migration.phase >= Phase::Switched || served.policy.fields != FieldsFormat::Json {
+        if served.migration.phase >= Phase::Switched || served.policy.fields == FieldsFormat::Opaque {
             return Ok((ended, None));
         }
         let (page, found) = served.store.read_page(from, PAGE).await.map_err(away)?;

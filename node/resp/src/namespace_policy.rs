@@ -7,14 +7,13 @@ use super::{
     server::Server,
     session::SelectedNamespace,
 };
-use serde_json::Value;
 use sojourn_cluster::backend::{
     admit::{
         Exceeds,
         ids::{BadId, check_ids, for_each_created},
         quota::without_room,
     },
-    json,
+    formats, json,
 };
 use sojourn_core::{Command, Fields, Key, Op, Owner, Projection, Rules};
 use sojourn_gateway::notation::show_size;
@@ -54,16 +53,14 @@ pub fn string_value(
     namespace: &SelectedNamespace,
     value: &[u8],
 ) -> Result<(Box<[u8]>, Option<Box<Owner>>), Error> {
-    let mut document = if namespace.json { json::read(value) } else { None };
     // What a client was told for merging its saves is never stored, whatever it writes the value with.
-    let fields = document.as_mut().and_then(Value::as_object_mut);
-    let has_note = fields.is_some_and(|fields| fields.remove(saves::NOTE).is_some());
+    let has_note = namespace.json && std::str::from_utf8(value).is_ok_and(|text| text.contains(saves::NOTE));
     let without_note = if has_note { saves::without_note(value) } else { None };
     let value = without_note.as_deref().unwrap_or(value);
-    let owner = document.as_ref().map(|document| json::owner(&namespace.policy, document));
+    let owner = namespace.json.then(|| formats::owner_of_value(&namespace.policy, value));
     let user = owner.as_ref().map_or(&[][..], |owner| &owner.user);
     let kept = admit(server, (namespace, user), Fields::value(value.into()))?.into_value();
-    let Some(mut owner) = owner else { return Ok((kept, namespace.json.then(Box::default))) };
+    let Some(mut owner) = owner else { return Ok((kept, None)) };
     owner.revocation_epoch = server.epochs.get(namespace.id.0, &owner.user);
     Ok((kept, Some(Box::new(owner))))
 }
@@ -100,7 +97,7 @@ pub fn note_overlong(server: &Server, namespace: &SelectedNamespace, bytes: usiz
     }
     let value = args.and_then(|args| args.iter().find(|argument| argument.len() == bytes));
     let document = value.and_then(json::read).unwrap_or_default();
-    let user = json::owner(&namespace.policy, &document).user;
+    let user = formats::owner_of_value(&namespace.policy, value.unwrap_or_default()).user;
     note_refused(server, (namespace, &user), bytes as u64, &json::largest(&document));
 }
 

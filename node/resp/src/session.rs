@@ -13,7 +13,7 @@ use sojourn_consensus::certificates;
 use sojourn_core::{
     Key, NamespaceId, Rules, Version,
     access::{Right, Role},
-    policy::{ConcurrentSaves, FieldsFormat, Namespace, Policy, Stay},
+    policy::{ConcurrentSaves, Namespace, Policy, Stay},
     region::{DEFAULT_NAMESPACE, RegionState},
 };
 use sojourn_gateway::{
@@ -49,7 +49,7 @@ pub struct SelectedNamespace {
     pub rules: Rules,
     /// The region, which tells minted ids from others.
     pub region: Arc<RegionState>,
-    /// Whether values are parsed as JSON to extract users and labels.
+    /// Whether values are parsed to extract users and labels.
     pub json: bool,
     /// Whether a save changes only what its client has changed: see the module `saves`.
     pub merges_saves: bool,
@@ -63,7 +63,7 @@ impl SelectedNamespace {
 
     /// Prepares a namespace of `region`.
     pub fn new(namespace: &Namespace, region: &Arc<RegionState>) -> Self {
-        let json = namespace.policy.fields == FieldsFormat::Json;
+        let json = namespace.policy.fields.reads_json();
         Self {
             id: namespace.id,
             name: namespace.name.clone(),

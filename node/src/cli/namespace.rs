@@ -1,5 +1,6 @@
 //! `sojourn namespace`: applications and the settings of their sessions.
 
+mod framework;
 mod stay;
 mod whereabouts;
 
@@ -18,11 +19,12 @@ use sojourn_admin::{
     operations,
 };
 use sojourn_gateway::notation::{SETTINGS, about_bytes};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 const EXAMPLES: &str = "\
 Examples:
   sojourn namespace create shop --idle-timeout 30m --password
+  sojourn namespace set shop --framework django --max-sessions-per-user 5 --max-lifetime 12h
   sojourn namespace set shop --fields json --user-path passport.user --label-paths role=user.role
   sojourn namespace set shop --residency area
   sojourn namespace show shop -o json";
@@ -49,6 +51,8 @@ enum Act {
         /// Namespace name: 1 to 64 letters, digits, `_` or `-`
         name: String,
         #[command(flatten)]
+        framework: framework::FrameworkArgs,
+        #[command(flatten)]
         settings: Flags<Settings>,
         #[command(flatten)]
         password: password::PasswordArgs,
@@ -63,6 +67,8 @@ enum Act {
         /// Namespace name
         name: String,
         #[command(flatten)]
+        framework: framework::FrameworkArgs,
+        #[command(flatten)]
         settings: Flags<Settings>,
         #[command(flatten)]
         password: password::PasswordArgs,
@@ -74,7 +80,7 @@ enum Act {
         #[command(flatten)]
         wait: WaitArgs,
     },
-    /// Show all settings of a namespace
+    /// Show all settings of a namespace, and how many of its sessions have a known user
     Show {
         /// Namespace name
         name: String,
@@ -134,7 +140,8 @@ impl Table for Settings {
 pub async fn run(args: NamespaceArgs) -> anyhow::Result<()> {
     let client = Client::new(&args.node);
     match args.act {
-        Act::Create { name, settings: Flags { given: settings, .. }, password, wait } => {
+        Act::Create { name, framework, settings: Flags { given: settings, .. }, password, wait } => {
+            let settings = framework.complete(settings);
             let stays = stay::wanted(&settings) == Some(true);
             if stays
                 && let Ok(areas) = client.call(operations::get_areas()).await
@@ -153,7 +160,8 @@ pub async fn run(args: NamespaceArgs) -> anyhow::Result<()> {
             output::print(&format!("Created namespace {name} with id {id}.{note}\n"))?;
             if stays { stay::wait(&client, wait, &name, true).await } else { Ok(()) }
         }
-        Act::Set { name, settings: Flags { given: settings, .. }, password, no_password, consent, wait } => {
+        Act::Set { name, framework, settings: Flags { given: settings, .. }, password, no_password, consent, wait } => {
+            let settings = framework.complete(settings);
             let password_hash = if no_password { Some(String::new()) } else { password.hash()? };
             anyhow::ensure!(
                 !settings.is_empty() || password_hash.is_some(),
@@ -181,9 +189,7 @@ pub async fn run(args: NamespaceArgs) -> anyhow::Result<()> {
                 .await
         }
         Act::Show { name, shown } => {
-            shown
-                .run(&client, async |client: &Client| client.call(operations::get_namespace(&name)).await, details)
-                .await
+            shown.run(&client, async |client: &Client| Overview::of(client, &name).await, Overview::page).await
         }
         Act::List(shown) => {
             let ask = async |client: &Client| Ok(client.call(operations::list_namespaces()).await?.namespaces);
@@ -199,6 +205,39 @@ pub async fn run(args: NamespaceArgs) -> anyhow::Result<()> {
             client.call(operations::drop_namespace(&name)).await?;
             output::print(&format!("Dropped namespace {name}.\n"))
         }
+    }
+}
+
+/// How long `show` waits for its counts. The settings are worth showing while a shard is down.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A namespace, and what the asked region holds of it if that could be counted.
+#[derive(serde::Serialize)]
+struct Overview {
+    #[serde(flatten)]
+    namespace: Namespace,
+    sessions: Option<u64>,
+    sessions_with_user: Option<u64>,
+}
+
+impl Overview {
+    async fn of(client: &Client, name: &str) -> anyhow::Result<Self> {
+        let namespace = client.call(operations::get_namespace(name)).await?;
+        let count = async |has_user| {
+            let which = Which { namespace: name.to_owned(), has_user, ..Which::default() };
+            let counted = tokio::time::timeout(COUNT_TIMEOUT, client.call(operations::count_sessions(&which))).await;
+            Some(counted.ok()?.ok()?.sessions)
+        };
+        let (sessions, sessions_with_user) = tokio::join!(count(false), count(true));
+        Ok(Self { namespace, sessions, sessions_with_user })
+    }
+
+    fn page(&self) -> String {
+        let counted = match self.sessions.zip(self.sessions_with_user) {
+            Some((all, with_user)) => format!("{with_user} of {all}"),
+            None => "not counted: a shard is slow or down, or an upgrade is not finalized".to_owned(),
+        };
+        format!("{}\nSessions with a known user: {counted}\n", details(&self.namespace))
     }
 }
 

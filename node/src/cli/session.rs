@@ -194,7 +194,14 @@ fn label(text: &str) -> Result<(String, String), String> {
 impl Filters {
     fn within(self, namespace: &str) -> Which {
         let Self { user, label, expiring_within, pattern } = self;
-        Which { namespace: namespace.to_owned(), user, label, expiring_within_ms: expiring_within, pattern }
+        Which {
+            namespace: namespace.to_owned(),
+            user,
+            label,
+            expiring_within_ms: expiring_within,
+            pattern,
+            has_user: false,
+        }
     }
 }
 

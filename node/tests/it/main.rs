@@ -46,6 +46,7 @@ mod tls;
 mod traces;
 mod transfer;
 mod unknown_users;
+mod user_sessions;
 mod users;
 mod wan;
 mod wire;

@@ -28,7 +28,7 @@ async fn revocation_erasure_and_export_fail_only_where_users_cannot_be_found() {
 
     for (commands, fix) in [
         (&["HSET spring user 7"][..], "they are hashes"),
-        (&["SET php user|i:7;", "INCR visits"], "serializer to JSON"),
+        (&["SET php user|i:7;", "INCR visits"], "--fields auto"),
         (&[r#"SET nested '{"user":{"id":7}}'"#, "SET guest {}"], "such as user.id"),
     ] {
         store_only(cluster, commands);

@@ -10,6 +10,7 @@ mod codec;
 mod failure;
 pub mod pipeline;
 mod session;
+pub mod users;
 
 #[cfg(test)]
 mod tests;

@@ -2,7 +2,9 @@
 
 use super::{LABELS_MAX, Malformed, OWNER_TEXT_BYTES_MAX, calls::OwnerGiven, v1};
 use bytes::Bytes;
-use sojourn_core::{Expiry, Fields, Incarnation, Kind, Owner, RegionId, Request, Stamp, Version, View, query::Filter};
+use sojourn_core::{
+    Expiry, Fields, Incarnation, Kind, Owner, RegionId, Request, Stamp, Version, View, logins::is_mark, query::Filter,
+};
 use std::collections::BTreeMap;
 
 pub(super) fn boxed(bytes: &Bytes) -> Box<[u8]> {
@@ -67,7 +69,8 @@ fn kind(number: i32) -> Result<Option<Kind>, Malformed> {
 
 impl From<Owner> for v1::Owner {
     fn from(Owner { user, revocation_epoch, labels }: Owner) -> Self {
-        let labels = labels.into_iter().map(|(name, value)| v1::Label { name: shared(name), value: shared(value) });
+        let labels = labels.into_iter().filter(|(name, _)| !is_mark(name));
+        let labels = labels.map(|(name, value)| v1::Label { name: shared(name), value: shared(value) });
         Self { user: shared(user), revocation_epoch: Some(revocation_epoch), labels: labels.collect() }
     }
 }
@@ -165,6 +168,6 @@ pub(super) fn filter(given: Option<v1::Filter>) -> Result<impl FnOnce(Stamp) -> 
     let (kind, pattern) = (kind(number)?, pattern.as_ref().map(boxed));
     Ok(move |now: Stamp| {
         let expiring_before = expiring_within_ms.map(|ms| now.saturating_add(ms));
-        Filter { user, label, expiring_before, kind, pattern }
+        Filter { user, label, expiring_before, kind, pattern, ..Filter::default() }
     })
 }

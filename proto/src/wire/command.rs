@@ -4,6 +4,7 @@ use crate::{wire_enum, wire_struct};
 use sojourn_core::{
     Command, Condition, Expiry, Op, Outcome, Refusal, Request, Rules,
     command::{ExpireCondition, ListEnd, MintedIds, MoveStep, ScoreRules},
+    logins::LoginRules,
     reconciliation::Orphaned,
     state::PendingMove,
     tombstones::Return,
@@ -21,11 +22,16 @@ wire_struct!(Rules {
     @4 minted_ids,
     @12 migration_home,
     @12 bypasses_migration,
+    @14 logins,
 });
+wire_struct!(
+    LoginRules { lifetime_ms, protects_logouts, reads_users, records_logins },
+    may_be_left_out: |rules| *rules == LoginRules::default()
+);
 wire_enum!(MintedIds { 0 => AsOthers, 1 => UsedOnce { absolute_ms }, 2 => New });
 wire_struct!(Command { request, key, rules, touched, op });
 wire_enum!(Expiry { 0 => Keep, 1 => Default, 2 => After { ms }, 3 => At { ms }, 4 => Never });
-wire_enum!(Condition { 0 => Always, 1 => IfAbsent, 2 => IfPresent });
+wire_enum!(Condition { 0 => Always, 1 => IfAbsent, 2 => IfPresent, @14 3 => IfExpired { idle_ms }, @14 4 => Restart });
 wire_enum!(ExpireCondition {
     0 => Always,
     1 => IfNone,
@@ -115,6 +121,9 @@ wire_enum!(Op {
     @13 74 => Run { watched, keys, program },
     @13 75 => EndRequests { origin, open },
     @13 90 => SetOwner { version, owner },
+    @14 110 => NameUser { user, labels },
+    @14 111 => HashSetOwned { fields, only_new, user, labels },
+    @14 112 => HashRemoveOwned { names, user, labels },
 });
 
 wire_struct!(PendingMove { home, epoch, version });

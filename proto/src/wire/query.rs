@@ -31,7 +31,7 @@ wire_struct!(View {
     bytes,
     fields,
 });
-wire_struct!(Filter { user, label, expiring_before, kind, pattern });
+wire_struct!(Filter { user, label, expiring_before, kind, pattern, @14 has_user, @14 shows_last_use });
 wire_struct!(Cursor { deadline, slot, hash });
 wire_struct!(Line { id, view });
 wire_struct!(Expiring { sessions, mean_deadline });

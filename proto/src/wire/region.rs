@@ -10,8 +10,8 @@ use sojourn_core::{
     node_count::{Advice, Reason, Situation},
     placement::GroupName,
     policy::{
-        Abroad, AfterDestroy, ConcurrentSaves, Consistency, Envelope, FieldsFormat, LogoutAck, Namespace, Policy,
-        Reads, Stay,
+        Abroad, AfterDestroy, ConcurrentSaves, Consistency, Envelope, FieldsFormat, LoginLimits, LogoutAck, Namespace,
+        Policy, Reads, Stay,
     },
     rebalancing::Rebalancing,
     region::{
@@ -100,8 +100,8 @@ wire_struct!(Addresses { peers, resp, grpc, http });
 wire_struct!(Member { id, name, addresses, draining, disk });
 wire_enum!(GroupName { 0 => System, 1 => Shard[shard] });
 wire_struct!(Namespace { id, name, policy });
-wire_enum!(AfterDestroy { 0 => Create, 1 => Refuse });
-wire_enum!(FieldsFormat { 0 => Opaque, 1 => Json });
+wire_enum!(AfterDestroy { 0 => Create, 1 => Refuse, @14 2 => Anonymous });
+wire_enum!(FieldsFormat { 0 => Opaque, 1 => Json, @14 2 => Auto });
 wire_enum!(Reads { 0 => Anywhere, 1 => Home });
 wire_struct!(Policy {
     idle_timeout_ms,
@@ -134,7 +134,9 @@ wire_struct!(Policy {
     @12 consistency,
     @13 logout_ack,
     @13 former_touch_intervals,
+    @14 login_limits,
 });
+wire_struct!(LoginLimits { lifetime_ms, sessions_per_user }, may_be_left_out: |limits| *limits == LoginLimits::default());
 
 wire_switch!(LogoutAck: Geo, Local);
 

@@ -3,6 +3,7 @@
 mod addresses;
 mod commands;
 mod configuration;
+mod formats;
 mod grown;
 mod json;
 mod log;
@@ -19,7 +20,7 @@ mod wire;
 use super::mutation::Corpus;
 
 /// The parsers, by what they read.
-const TARGETS: [&[Target]; 13] = [
+const TARGETS: [&[Target]; 14] = [
     resp::TARGETS,
     commands::TARGETS,
     wire::TARGETS,
@@ -32,6 +33,7 @@ const TARGETS: [&[Target]; 13] = [
     notation::TARGETS,
     configuration::TARGETS,
     json::TARGETS,
+    formats::TARGETS,
     stores::TARGETS,
 ];
 

@@ -5,7 +5,7 @@
 use super::{Body, HttpError, Node, error::other_version, scan::Scan};
 use crate::api::{Conflict, Conflicts, ListConflicts, Place};
 use axum::Json;
-use sojourn_cluster::backend::json;
+use sojourn_cluster::backend::formats;
 use sojourn_core::{
     Answer, Fields, Key, Owner, Projection, Query, ShardId,
     ids::NEVER,
@@ -73,8 +73,8 @@ pub async fn list(node: Node, Body(body): Body<ListConflicts>) -> Result<Json<Co
 
 /// Entries are not indexed again when `user_path` changes.
 fn owner_by_path(node: &Node, key: &Key, side: &state::Side) -> Option<Owner> {
-    let document = json::read(node.backend.opened(key, side.kind, side.fields.clone()?).ok()?.get(b"")?)?;
-    let owner = json::owner(&node.backend.region().namespaces.get(&key.namespace())?.policy, &document);
+    let fields = node.backend.opened(key, side.kind, side.fields.clone()?).ok()?;
+    let owner = formats::owner_of(&node.backend.region().namespaces.get(&key.namespace())?.policy, side.kind, &fields)?;
     (!owner.user.is_empty()).then_some(owner)
 }
 

@@ -9,7 +9,7 @@ use sojourn_cluster::{
     api::{
         Horizon,
         revocations::{self, Revoked},
-        user_lookup,
+        user_lookup, user_sessions,
     },
     cleanup::user_index::indexing_regions,
 };
@@ -18,6 +18,7 @@ use sojourn_core::{
     Command, Key, Op, Outcome, Projection, RegionId,
     access::Role,
     command::{ExpireCondition, Expiry},
+    logins::Selection,
     minted_ids::Provenance,
     policy::Namespace,
     query::{Filter, Line, PAGE_COUNT_MAX, View},
@@ -103,6 +104,17 @@ pub async fn revoke_others(node: Node, Body(body): Body<RevokeOthers>) -> Answer
         return Err(HttpError::new(StatusCode::BAD_REQUEST, "the user to revoke is empty", "specify a user"));
     }
     let except: Vec<Vec<u8>> = except.iter().map(|id| unescape(id)).collect();
+    if user_sessions::check_indexed(&*node.backend, namespace.id).is_ok() {
+        let hashed = node.backend.region().mint_key.pseudonym(namespace.id, &user);
+        tracing::info!(target: "audit", namespace = namespace.name, user = hashed, "ending a user's other sessions");
+        let others = Selection::Except(except.into_iter().map(Into::into).collect());
+        let ended = user_sessions::end(&*node.backend, namespace.id, &user, &others).await?;
+        if !ended.has_sessions {
+            user_lookup::check(&*node.backend, namespace.id).await?;
+        }
+        return Ok(Json(Destroyed { destroyed: ended.count }));
+    }
+    // During an upgrade or a store migration, only the sessions that this region holds can be found.
     let scan = Scan::new(&node, namespace.id, Filter { user: Some(user.into()), ..Filter::default() });
     let (mut from, mut destroyed, mut has_sessions) = (scan.first(), 0, false);
     while let Some(place) = from {
@@ -172,7 +184,10 @@ pub async fn list(node: Node, Body(List { which, limit, from, show_ids, listed_a
 }
 
 async fn filter(node: &Node, which: Which) -> Result<Filter, HttpError> {
-    let Which { namespace, user, label, expiring_within_ms, pattern } = which;
+    let Which { namespace, user, label, expiring_within_ms, pattern, has_user } = which;
+    if has_user {
+        user_sessions::check_supported(&*node.backend)?;
+    }
     let bytes = |text: String| unescape(&text).into_boxed_slice();
     let user = match user {
         Some(user) => Some(user_name::resolve(node, node.namespace(&namespace)?.id, &user).await?.into()),
@@ -183,6 +198,8 @@ async fn filter(node: &Node, which: Which) -> Result<Filter, HttpError> {
         label: label.map(|(name, value)| (bytes(name), bytes(value))),
         expiring_before: expiring_within_ms.map(|ms| node.backend.now_ms().saturating_add(ms)),
         kind: None,
+        has_user,
+        shows_last_use: false,
         // Not unescaped: in a glob, a backslash has its own meaning.
         pattern: pattern.map(|pattern| pattern.into_bytes().into()),
     })

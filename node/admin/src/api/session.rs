@@ -2,7 +2,9 @@
 
 use super::AreaOfNode;
 use serde::{Deserialize, Serialize};
-use sojourn_core::{Fields, Kind, Life, Version, View, ids::NEVER, region::DEFAULT_NAMESPACE_NAME, state::list_place};
+use sojourn_core::{
+    Fields, Kind, Life, Version, View, ids::NEVER, logins::is_mark, region::DEFAULT_NAMESPACE_NAME, state::list_place,
+};
 use sojourn_gateway::notation::escape;
 use std::collections::BTreeMap;
 
@@ -157,13 +159,16 @@ pub struct Which {
     pub expiring_within_ms: Option<u64>,
     /// Only ids that match this glob. Requires the role `operator`.
     pub pattern: Option<String>,
+    /// Only sessions whose user is known.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_user: bool,
 }
 
 impl Default for Which {
     /// All sessions of the default namespace.
     fn default() -> Self {
         let namespace = default_namespace();
-        Self { namespace, user: None, label: None, expiring_within_ms: None, pattern: None }
+        Self { namespace, user: None, label: None, expiring_within_ms: None, pattern: None, has_user: false }
     }
 }
 
@@ -289,7 +294,7 @@ impl Session {
     pub fn of((id, home): (String, String), view: &View, with_fields: bool, now: u64) -> Self {
         let View { kind, incarnation, version, written, idle_timeout_ms, .. } = view;
         let owner = view.owner.as_deref();
-        let labels = owner.iter().flat_map(|owner| &owner.labels);
+        let labels = owner.iter().flat_map(|owner| &owner.labels).filter(|(name, _)| !is_mark(name));
         let ends_at = view.deadline();
         Self {
             id,

@@ -16,6 +16,7 @@ pub(crate) mod revocation_epochs;
 pub mod revocations;
 pub mod user_lookup;
 pub mod user_secrets;
+pub mod user_sessions;
 pub(crate) mod watch;
 pub(crate) mod writes;
 

@@ -1,9 +1,13 @@
 //! Tells a user without sessions from a namespace that cannot read its sessions' users. A search by user finds nothing in both.
 //!
 //! The settings alone do not decide it: gRPC clients and imports state users without a `user_path`, and a path finds nothing in
-//! values that are not JSON. So this samples the local region's sessions. In a working namespace, the first page usually decides.
+//! unreadable values. So this samples the local region's sessions. In a working namespace, the first page usually decides.
 
-use crate::backend::{Backend, LOGIN_SINCE, Unavailable, asking, json};
+use crate::backend::{
+    Backend, LOGIN_SINCE, Unavailable, asking,
+    formats::{self, Found},
+    json,
+};
 use futures::future::try_join_all;
 use serde_json::Value;
 use sojourn_core::{
@@ -29,7 +33,7 @@ enum Cause {
     /// Nobody has logged in. A misspelt path looks the same.
     Anonymous,
     NoPath,
-    NotJson,
+    Unreadable,
     Hash,
 }
 
@@ -52,7 +56,7 @@ pub(super) async fn check_for(backend: &dyn Backend, id: NamespaceId, states_use
     };
     let (mut next, mut listed, mut causes) = (Some(Cursor::default()), 0, BTreeSet::new());
     // All its sessions may still be in the old store.
-    if namespace.policy.moving.migration.is_some() && !has_path(namespace) {
+    if namespace.policy.moving.migration.is_some() && !namespace.policy.reads_users() {
         causes.insert(Cause::NoPath);
     }
     while let Some(from) = next.filter(|_| listed < LISTED_MAX) {
@@ -73,10 +77,6 @@ pub(super) async fn check_for(backend: &dyn Backend, id: NamespaceId, states_use
     causes.first().and_then(|cause| refusal(namespace, *cause)).map_or(Ok(()), Err)
 }
 
-fn has_path(Namespace { policy, .. }: &Namespace) -> bool {
-    policy.fields == FieldsFormat::Json && !policy.user_path.is_empty()
-}
-
 /// Indexes, locks and rate limiters may outlast a working namespace's last session, so they do not count. Without a path,
 /// every string does.
 async fn causes_of_page(
@@ -88,9 +88,12 @@ async fn causes_of_page(
     for Line { id, view } in lines {
         let is_brief = (1..=EXACT_LIFETIME_MS_MAX).contains(&view.idle_timeout_ms);
         match view.kind {
-            Kind::String if !has_path(namespace) => causes.push(Cause::NoPath),
+            Kind::String if !namespace.policy.reads_users() => causes.push(Cause::NoPath),
             Kind::String if reads.len() < VALUES_PER_PAGE => {
                 reads.push(cause_of_string(backend, namespace, id, is_brief))
+            }
+            Kind::Hash if namespace.policy.fields == FieldsFormat::Auto && namespace.policy.reads_users() => {
+                causes.extend((!is_brief).then_some(Cause::Anonymous));
             }
             Kind::Hash if !is_brief => causes.push(Cause::Hash),
             Kind::String | Kind::Hash | Kind::Set | Kind::SortedSet | Kind::List => {}
@@ -115,14 +118,11 @@ async fn cause_of_string(
     let answer = backend.read_one(None, query).await?;
     let (Answer::Seen { view: Some(view), .. } | Answer::Record(Some(view))) = answer else { return Ok(None) };
     let Some(value) = view.fields.get(b"").filter(|value| !value.is_empty()) else { return Ok(None) };
-    Ok(match json::read(value) {
-        Some(document @ (Value::Object(_) | Value::Array(_))) => match json::at(&document, &namespace.policy.user_path)
-        {
-            Some(Value::Object(user)) if !user.is_empty() => Some(Cause::PathToObject),
-            _ => Some(Cause::Anonymous),
-        },
-        Some(Value::Number(_)) => None,
-        _ => (!is_brief).then_some(Cause::NotJson),
+    Ok(match formats::find(namespace.policy.fields, value, &namespace.policy.user_path) {
+        Some(Found::Object) => Some(Cause::PathToObject),
+        Some(Found::Text(_) | Found::Nothing) => Some(Cause::Anonymous),
+        None if matches!(json::read(value), Some(Value::Number(_))) => None,
+        None => (!is_brief).then_some(Cause::Unreadable),
     })
 }
 
@@ -132,11 +132,17 @@ fn refusal(Namespace { name, policy, .. }: &Namespace, cause: Cause) -> Option<U
     let advice = match cause {
         Cause::Anonymous => return None,
         Cause::NoPath => {
-            format!("it is not set up to read them; {set_path} with the user id's path, such as passport.user")
+            format!(
+                "it is not set up to read them; {set_path} with the user id's path, such as passport.user, or use --framework"
+            )
         }
         Cause::PathToObject => format!("{path} is an object; {set_path} with the user id's path, such as {path}.id"),
-        Cause::NotJson => "--user-path reads only JSON; switch the application's session serializer to JSON".to_owned(),
-        Cause::Hash => format!("they are hashes; state the user in gRPC writes, or store JSON strings and {set_path}"),
+        Cause::Unreadable if policy.fields == FieldsFormat::Auto => {
+            "their values are encrypted or in an unknown format; name each session's user with SOJOURN.SETUSER"
+                .to_owned()
+        }
+        Cause::Unreadable => format!("their values are not JSON; run `sojourn namespace set {name} --fields auto`"),
+        Cause::Hash => format!("they are hashes; run `sojourn namespace set {name} --fields auto --user-path FIELD`"),
     };
     Some(Unavailable::Refused(format!(
         "namespace {name} cannot find its sessions' users: {advice}, then repeat this request"

@@ -115,7 +115,7 @@ pub(crate) fn at<'a>(document: &'a Value, path: &str) -> Option<&'a Value> {
 }
 
 /// The text of a user or label: strings as they are, numbers and booleans as in JSON. Other values do not count.
-fn text(value: &Value) -> Option<Box<[u8]>> {
+pub(super) fn text(value: &Value) -> Option<Box<[u8]>> {
     match value {
         Value::String(text) => Some(text.as_bytes().into()),
         Value::Number(number) => Some(number.to_string().into_bytes().into()),

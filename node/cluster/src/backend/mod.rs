@@ -4,12 +4,14 @@ pub mod admit;
 pub mod asking;
 pub mod bulk;
 pub mod failover_wait;
+pub mod formats;
 pub mod json;
 pub mod moving;
 pub mod pages;
 pub mod programs;
 pub mod subscribers;
 pub mod turn;
+pub mod user_sessions;
 
 use admit::Admission;
 use asking::{as_session, as_usage};
@@ -21,7 +23,7 @@ use sojourn_core::{
     SlotTable, Stamp, View,
     control::ControlState,
     lease::Connectivity,
-    query::Filter,
+    query::{Filter, Line},
     region::{Member, RegionCommand, RegionOutcome, RegionState},
     state::Usage,
 };
@@ -271,6 +273,8 @@ pub const LAST_USE_SINCE: u8 = 7;
 pub const LOGIN_SINCE: u8 = 7;
 /// The format since which [`sojourn_core::Projection::Ranks`] is understood.
 pub const RANKS_SINCE: u8 = 12;
+/// The format since which there are [`sojourn_core::logins::LoginRules`] and the commands for a user's sessions.
+pub const USER_SESSIONS_SINCE: u8 = 14;
 /// The format since which revocations are counted by region.
 pub(crate) const COUNTS_SINCE: u8 = 4;
 
@@ -371,6 +375,16 @@ pub trait Backend: Send + Sync + 'static {
         region: RegionId,
         operation: BulkOperation,
     ) -> BoxFuture<'static, Result<BulkOutcome, Unavailable>>;
+
+    /// [`user_sessions::in_this_region`] in another region.
+    fn user_sessions_at(
+        &self,
+        _region: RegionId,
+        _namespace: NamespaceId,
+        _user: &[u8],
+    ) -> BoxFuture<'static, Result<Vec<Line>, Unavailable>> {
+        Box::pin(std::future::ready(Err(Unavailable::Loading)))
+    }
 
     /// Ends a user's sessions in the store that the namespace moves from, and returns how many; 0 if it does not move.
     fn log_out_elsewhere(&self, _namespace: NamespaceId, _user: &[u8]) -> BoxFuture<'static, Result<u64, Unavailable>> {

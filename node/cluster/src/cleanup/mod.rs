@@ -5,6 +5,7 @@ pub mod duplicate_ids;
 pub(crate) mod expiry;
 pub(crate) mod log_space;
 pub(crate) mod residency;
+pub(crate) mod session_limit;
 pub(crate) mod tombstones;
 pub mod user_erasure;
 pub mod user_index;

@@ -3,7 +3,7 @@
 //! Each region's coordinator reads the sessions that the region is primary for, and then records the path in the region's metadata.
 
 use crate::{
-    backend::{Backend, Read, Unavailable, asking, bulk::revocation_of, json, only, pages::Pages},
+    backend::{Backend, Read, Unavailable, asking, bulk::revocation_of, formats, only, pages::Pages},
     controller::{Controller, Next, Schedule, StepError, StepResult},
     host::Host,
     metadata::Metadata,
@@ -37,9 +37,13 @@ const PASSES_MAX: usize = 3;
 
 /// The path of each namespace that reads users from values.
 fn wanted_paths(region: &RegionState) -> BTreeMap<NamespaceId, String> {
-    let all = region.namespaces.values();
-    let with_path = all.filter(|it| it.policy.fields == FieldsFormat::Json && !it.policy.user_path.is_empty());
-    with_path.map(|namespace| (namespace.id, namespace.policy.user_path.clone())).collect()
+    let with_path = region.namespaces.values().filter(|it| it.policy.reads_users());
+    with_path.map(|namespace| (namespace.id, indexed_by(&namespace.policy))).collect()
+}
+
+/// With more formats, the same path finds more users.
+fn indexed_by(policy: &Policy) -> String {
+    format!("{}{}", if policy.fields == FieldsFormat::Auto { "auto:" } else { "" }, policy.user_path)
 }
 
 pub(crate) fn serve_remote(host: &Arc<Host>, handlers: &mut Handlers) {
@@ -65,15 +69,15 @@ pub async fn indexing_regions(host: &Host, regions: &[RegionId], namespace: Opti
     join_all(answers).await.into_iter().flatten().collect()
 }
 
-/// The user that a stored string names.
+/// The user that a stored session names.
 pub(super) fn user_in(
     codec: &Arc<Codec>,
     policy: &Policy,
     key: &Key,
-    fields: Fields,
+    (kind, fields): (Kind, Fields),
 ) -> Result<Option<Box<[u8]>>, Unavailable> {
-    let document = Pipeline::new(codec.clone()).opened(key, Kind::String, fields)?.get(b"").and_then(json::read);
-    Ok(document.map(|document| json::owner(policy, &document).user).filter(|user| !user.is_empty()))
+    let fields = Pipeline::new(codec.clone()).opened(key, kind, fields)?;
+    Ok(formats::owner_of(policy, kind, &fields).map(|owner| owner.user).filter(|user| !user.is_empty()))
 }
 
 /// Indexes one namespace after the other.
@@ -134,10 +138,12 @@ impl Controller for UserIndex {
 impl UserIndex {
     /// Returns whether any session had the wrong user.
     async fn pass(&self, namespace: NamespaceId, policy: &Policy) -> Result<bool, StepError> {
-        let (store, filter) = (&self.codec.store, Filter { kind: Some(Kind::String), ..Filter::default() });
+        let kind = (policy.fields == FieldsFormat::Json).then_some(Kind::String);
+        let (store, filter) = (&self.codec.store, Filter { kind, ..Filter::default() });
         let (mut pages, mut has_found) = (Pages::of(Arc::new(store.clone()), (namespace, filter), PAGE, &[])?, false);
         while let Some(page) = pages.next().await {
-            if !store.host.is_coordinator() || wanted_paths(&store.region()).get(&namespace) != Some(&policy.user_path)
+            if !store.host.is_coordinator()
+                || wanted_paths(&store.region()).get(&namespace) != Some(&indexed_by(policy))
             {
                 return Err("`user_path` or the region's coordinator changed during indexing".into());
             }
@@ -160,7 +166,8 @@ impl UserIndex {
             && matches!(host.region().provenance(namespace, id), Provenance::Minted(_));
         // A region that has returned may have written for any home region.
         let has_returned = host.primary_region(host.here(), &key) != Some(host.here());
-        ((is_primary || has_moved || has_returned) && !is_stated).then_some(key)
+        ((is_primary || has_moved || has_returned) && !is_stated && matches!(view.kind, Kind::String | Kind::Hash))
+            .then_some(key)
     }
 
     /// Returns whether the session had the wrong user.
@@ -170,7 +177,9 @@ impl UserIndex {
             return Ok(false);
         };
         let owner = view.owner.unwrap_or_default();
-        let Some(user) = user_in(&self.codec, policy, &key, view.fields)?.filter(|user| *user != owner.user) else {
+        let Some(user) =
+            user_in(&self.codec, policy, &key, (view.kind, view.fields))?.filter(|user| *user != owner.user)
+        else {
             return Ok(false);
         };
         // Its login read no epoch, so only clocks can tell whether it came after the user's last revocation.

@@ -210,6 +210,7 @@ impl WorldConnector {
         restore::serve_remote(&node.codec, &mut handlers);
         user_erasure::serve_remote(&node.store, &mut handlers);
         user_index::serve_remote(&node.host, &mut handlers);
+        crate::pipeline::user_sessions::serve_remote(&node.store, &mut handlers);
         revocations::serve_remote(&node.store, &mut handlers);
         Arc::new(RemoteRequests { store: node.store.clone() }).serve_remote(&mut handlers);
         let sender = StreamSender::new(node.host.clone(), node.store.route.clone(), self.peers(node), self.bounds);

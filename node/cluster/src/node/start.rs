@@ -6,7 +6,9 @@ use super::{
 };
 use crate::{
     admin::Operator,
-    cleanup::{expiry::Expiry, log_space::LogSpace, user_erasure::Eraser, user_index::UserIndex},
+    cleanup::{
+        expiry::Expiry, log_space::LogSpace, session_limit::SessionLimit, user_erasure::Eraser, user_index::UserIndex,
+    },
     controller::Supervisor,
     failover::unsettled_pages,
     host::{
@@ -187,6 +189,7 @@ impl RegionNode {
         let controllers = self.controllers.group();
         controllers.spawn(KeyRotation { codec: self.codec.clone() });
         controllers.spawn(Reencryption::new(self.codec.clone()));
+        controllers.spawn(SessionLimit::new(self.store.clone()));
         controllers.spawn(UserIndex { codec: self.codec.clone(), metadata: self.metadata.clone() });
         if !self.host.options.has_neighbours {
             self.eraser().start(&controllers, None);

@@ -16,6 +16,7 @@ use sojourn_core::{
     Answer, Command, Fields, Key, Kind, NamespaceId, Outcome, RegionId, ShardId, Slot, Stamp,
     control::ControlState,
     lease::Connectivity,
+    query::Line,
     region::{RegionCommand, RegionOutcome, RegionState},
 };
 use std::sync::{Arc, Weak};
@@ -109,6 +110,15 @@ impl Backend for Pipeline {
             reply.finish(std::slice::from_ref(&done), |_| false);
             done
         })
+    }
+
+    fn user_sessions_at(
+        &self,
+        region: RegionId,
+        namespace: NamespaceId,
+        user: &[u8],
+    ) -> BoxFuture<'static, Result<Vec<Line>, Unavailable>> {
+        self.codec.store.user_sessions_at(region, namespace, user)
     }
 
     fn log_out_elsewhere(&self, namespace: NamespaceId, user: &[u8]) -> BoxFuture<'static, Result<u64, Unavailable>> {

@@ -23,6 +23,7 @@ pub mod reply;
 pub(crate) mod route;
 pub mod shard_report;
 pub mod store;
+pub(crate) mod user_sessions;
 
 use crate::{
     backend::{Early, Read, Results, only},

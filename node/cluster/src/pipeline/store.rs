@@ -29,6 +29,7 @@ use sojourn_core::{
     Answer, Command, Key, NamespaceId, Op, Outcome, RegionId, ShardId, Slot, Stamp,
     control::ControlState,
     lease::Connectivity,
+    query::Line,
     region::{RegionCommand, RegionOutcome, RegionState},
 };
 use std::{
@@ -175,6 +176,15 @@ impl Backend for Store {
             Some(router) => router.regions.run_bulk(region, operation),
             None => Box::pin(std::future::ready(Err(Unavailable::Loading))),
         }
+    }
+
+    fn user_sessions_at(
+        &self,
+        region: RegionId,
+        namespace: NamespaceId,
+        user: &[u8],
+    ) -> BoxFuture<'static, Result<Vec<Line>, Unavailable>> {
+        Box::pin(super::user_sessions::ask(self.host.clone(), region, (namespace, user.into())))
     }
 
     fn log_out_elsewhere(&self, namespace: NamespaceId, user: &[u8]) -> BoxFuture<'static, Result<u64, Unavailable>> {

@@ -21,7 +21,7 @@ use crate::backend::bulk::{BulkOperation, BulkOutcome};
 use sojourn_core::{
     Answer, Command, Key, NamespaceId, Outcome, Projection, RegionId, ShardId, Stamp,
     key_leases::Intent,
-    query::{RevocationPage, RevocationsOf},
+    query::{Line, RevocationPage, RevocationsOf},
 };
 use std::collections::BTreeMap;
 
@@ -121,6 +121,9 @@ pub const DISK_STALLED: Call<Empty> = Call::new(64).since(13);
 
 /// Sessions from a backup, for the region that was their home to create.
 pub const RESTORE: Call<Versioned<Vec<Command>>, Versioned<Vec<WireResult<Outcome>>>> = Call::new(90).since(13);
+
+/// The sessions of a user that a region holds, without their fields.
+pub const USER_SESSIONS: Call<Versioned<(NamespaceId, Box<[u8]>)>, Fallible<Vec<Line>>> = Call::new(110).since(14);
 
 /// The `user_path` by which a region has indexed each namespace.
 pub const INDEXED_PATHS: Call<Empty, Versioned<BTreeMap<NamespaceId, String>>> = Call::new(91).since(13);

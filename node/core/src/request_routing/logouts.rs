@@ -152,9 +152,10 @@ fn sets_deadline(op: &Op) -> bool {
 /// Whether `op` may remove the last of so many fields.
 fn may_empty(op: &Op, fields: u64) -> bool {
     match op {
-        Op::HashRemove { names } | Op::SetRemove { members: names } | Op::SortedRemove { members: names } => {
-            names.len() as u64 >= fields
-        }
+        Op::HashRemove { names }
+        | Op::HashRemoveOwned { names, .. }
+        | Op::SetRemove { members: names }
+        | Op::SortedRemove { members: names } => names.len() as u64 >= fields,
         Op::SetPop { count, .. } | Op::SortedPop { count, .. } | Op::ListPop { count, .. } => *count >= fields,
         Op::ListMove { .. } => fields <= 1,
         Op::SortedRemoveByScore { .. }

@@ -3,12 +3,15 @@
 //! Records are shared with readers of earlier results, so a write creates a new record and never changes one in
 //! place.
 
-use super::{Edited, Edition, Effect, Ended, Event, SESSION_BYTES_MAX, State, dirty_records::Part, list_place};
+use super::{
+    Edited, Edition, Effect, Ended, Event, SESSION_BYTES_MAX, State, bans::Ban, dirty_records::Part, list_place,
+};
 use crate::{
     Bug,
     command::{Expiry, Op, Outcome, Refusal, Rules},
     expiry::Times,
     ids::{Key, RegionId, Stamp},
+    logins::Mark,
     migration::NOTES,
     operations::Family,
     policy::TOMBSTONE_MS_MIN,
@@ -24,6 +27,8 @@ pub(super) struct ApplyContext<'a> {
     pub command_rules: Rules,
     /// The rules for the session that the present operation is about.
     pub rules: Rules,
+    /// Whether the present operation [saves a session](Op::is_save).
+    pub is_save: bool,
     pub effects: &'a mut Vec<Effect>,
 }
 
@@ -40,7 +45,7 @@ const LARGEST_NAMED_MAX: usize = 5;
 impl ApplyContext<'_> {
     /// Applies one operation, or one step of a transaction.
     pub fn run(&mut self, key: &Key, op: Op) -> Result<Outcome, Refusal> {
-        self.rules = self.rules_of(key);
+        (self.rules, self.is_save) = (self.rules_of(key), op.is_save());
         if let Some(outcome) = self.end_departed(key, &op) {
             return Ok(outcome);
         }
@@ -63,6 +68,7 @@ impl ApplyContext<'_> {
             Op::Prepared { seen, steps } => self.prepared(&seen, steps),
             Op::Edit { kind, set, remove } => self.edit_fields(key, kind, &set, &remove),
             Op::Recast { fields } => self.recast(key, &fields),
+            Op::NameUser { user, labels } => self.name_user(key, user, &labels),
             Op::SetOwner { version, owner } => self.set_owner(key, version, owner),
             Op::Revoke { user, epoch, count_max } => Ok(self.revoke(key.namespace(), &user, epoch, count_max)),
             Op::Move { step } => self.move_op(key, step),
@@ -163,10 +169,15 @@ impl ApplyContext<'_> {
 
     /// Ends the session under `key`.
     pub fn end(&mut self, key: &Key, expired: bool) {
-        self.leave_tombstone(key, expired, false);
+        self.leave_tombstone(key, expired, false, None);
     }
 
-    fn leave_tombstone(&mut self, key: &Key, expired: bool, is_renamed: bool) {
+    /// Ends a user's session whose record does not show the user.
+    pub fn end_logged_out(&mut self, key: &Key) {
+        self.leave_tombstone(key, false, false, self.rules.logins.protects_logouts.then_some(Ban::Logins));
+    }
+
+    fn leave_tombstone(&mut self, key: &Key, expired: bool, is_renamed: bool, ban: Option<Ban>) {
         let Some(old) = self.state.records.get(key) else { return };
         self.replace_departed(key);
         let rules = self.rules_of(key);
@@ -180,10 +191,18 @@ impl ApplyContext<'_> {
         } else {
             rules.tombstone_ms
         };
+        let ban = self.ban_after(key, &old, expired).or(ban);
+        let stands_ms = stands_ms.max(ban.map_or(0, Ban::duration_ms));
         let collect_at = self.stamp.max(old.incarnation.stamp).saturating_add(stands_ms);
         // Until other regions learn of the end, they may extend the deadline of a foreign id by up to this much.
         let moved_ms = if rules.absolute_moves { rules.absolute_ms } else { 0 };
-        let absolute_deadline = old.absolute_deadline.max(self.stamp.saturating_add(moved_ms));
+        let absolute_deadline = match ban {
+            Some(ban) => ban.as_deadline(),
+            None if self.state.edition >= Edition::Format14 && Mark::Created.on(&old).is_some() => {
+                old.absolute_deadline
+            }
+            None => old.absolute_deadline.max(self.stamp.saturating_add(moved_ms)),
+        };
         let incarnation = if expired { old.incarnation } else { old.incarnation.destroyed_at(self.stamp) };
         let ended = Record {
             incarnation,
@@ -197,12 +216,14 @@ impl ApplyContext<'_> {
         };
         let is_revoked = !expired && self.state.is_revoked(key, &old);
         self.place(key, ended, if expired { Event::Expired } else { Event::Del });
-        self.state.ended.push(Ended { key: key.clone(), before: old, is_revoked });
+        if old.life == Life::Live {
+            self.state.ended.push(Ended { key: key.clone(), before: old, is_revoked });
+        }
     }
 
     /// Destroys the live session under `key`, and tells watchers of it as `event`.
     pub fn end_as(&mut self, key: &Key, event: Event) {
-        self.leave_tombstone(key, false, event == Event::RenameFrom && self.state.edition >= Edition::Format13);
+        self.leave_tombstone(key, false, event == Event::RenameFrom && self.state.edition >= Edition::Format13, None);
         if let Some(effect) = self.effects.last_mut() {
             effect.event = event;
         }
@@ -248,6 +269,22 @@ impl ApplyContext<'_> {
         times: Times,
         event: Event,
     ) -> Result<Arc<Record>, Refusal> {
+        let ended = self.state.records.get(key);
+        if ended.as_ref().is_some_and(|ended| self.is_banned(key, ended, contents.owner.as_deref())) {
+            return Err(Refusal::Destroyed);
+        }
+        self.create_after(key, ended.as_deref(), contents, times, event)
+    }
+
+    /// The same without a check for bans. The session inherits what it must from the tombstone `ended`.
+    pub fn create_after(
+        &mut self,
+        key: &Key,
+        ended: Option<&Record>,
+        contents: Contents,
+        times: Times,
+        event: Event,
+    ) -> Result<Arc<Record>, Refusal> {
         let home = self.home_of(key)?;
         self.check_owner(key, contents.owner.as_deref())?;
         self.check_size(contents.kind, &contents.fields)?;
@@ -256,7 +293,7 @@ impl ApplyContext<'_> {
         let incarnation = self.next_incarnation(key);
         let version = self.next_version(key, home, old.unwrap_or_default());
         self.announce_new_home(key, home);
-        Ok(self.place(key, self.live_record(incarnation, version, home, contents, times), event))
+        Ok(self.place(key, self.marked(ended, self.live_record(incarnation, version, home, contents, times)), event))
     }
 
     /// The record of a live session that is written now.
@@ -326,13 +363,17 @@ impl ApplyContext<'_> {
     /// Replaces the contents of a live session with others, whose size has been checked.
     pub fn rewrite(&mut self, key: &Key, old: &Record, contents: Contents, times: Times, event: Event) -> Arc<Record> {
         let version = self.next_version(key, old.home, old.version);
-        self.place(key, self.live_record(old.incarnation, version, old.home, contents, times), event)
+        self.place(
+            key,
+            self.marked(Some(old), self.live_record(old.incarnation, version, old.home, contents, times)),
+            event,
+        )
     }
 
     /// Changes the times of a live session. They are part of the body, so this creates a new version.
     pub fn retime(&mut self, key: &Key, old: &Record, times: Times, event: Event) {
         let version = self.next_version(key, old.home, old.version);
-        self.place(key, self.retimed(old, times, version), event);
+        self.place(key, self.marked(Some(old), self.retimed(old, times, version)), event);
     }
 
     /// Moves the idle deadline of a live session without a new version.

@@ -8,7 +8,7 @@ use super::{
 use crate::{
     command::{Expiry, Op, Outcome, Refusal},
     ids::Key,
-    session::{Fields, Kind, Record},
+    session::{Fields, Kind, Owner, Record},
 };
 use std::sync::Arc;
 
@@ -16,6 +16,8 @@ use std::sync::Arc;
 pub(super) struct Held {
     record: Option<Arc<Record>>,
     none: Fields,
+    /// The owner that a write gives it; `None` keeps the present one.
+    owner: Option<Box<Owner>>,
 }
 
 impl Held {
@@ -28,19 +30,17 @@ impl Held {
 impl ApplyContext<'_> {
     pub(super) fn hash_op(&mut self, key: &Key, op: Op) -> Result<Outcome, Refusal> {
         match op {
-            Op::HashSet { fields: given, only_new } => {
+            Op::HashSet { fields, only_new } => {
                 let held = self.held(key, Kind::Hash)?;
-                let old = held.fields()?;
-                let given = match only_new {
-                    true => given.without(given.iter().map(|(name, _)| name).filter(|name| old.get(name).is_some())),
-                    false => given,
-                };
-                let fields = old.with(&given);
-                let new = (fields.len() - old.len()) as i64;
-                if !only_new || new > 0 {
-                    self.write_held(key, Kind::Hash, &held, fields, "hset")?;
-                }
-                Ok(Outcome::Count(new))
+                self.set_fields(key, &held, fields, only_new)
+            }
+            Op::HashSetOwned { fields, only_new, user, labels } => {
+                let held = self.held_with_owner(key, user, &labels)?;
+                self.set_fields(key, &held, fields, only_new)
+            }
+            Op::HashRemoveOwned { names, user, labels } => {
+                let held = self.held_with_owner(key, user, &labels)?;
+                self.remove_held(key, Kind::Hash, &held, &names, "hdel")
             }
             Op::HashRemove { names } => self.remove_members(key, Kind::Hash, &names, "hdel"),
             Op::HashIncrement { name, by } => {
@@ -61,6 +61,25 @@ impl ApplyContext<'_> {
         }
     }
 
+    fn set_fields(&mut self, key: &Key, held: &Held, given: Fields, only_new: bool) -> Result<Outcome, Refusal> {
+        let old = held.fields()?;
+        let given = match only_new {
+            true => given.without(given.iter().map(|(name, _)| name).filter(|name| old.get(name).is_some())),
+            false => given,
+        };
+        let fields = old.with(&given);
+        let new = (fields.len() - old.len()) as i64;
+        if !only_new || new > 0 {
+            self.write_held(key, Kind::Hash, held, fields, "hset")?;
+        }
+        Ok(Outcome::Count(new))
+    }
+
+    fn held_with_owner(&mut self, key: &Key, user: Option<Box<[u8]>>, labels: &Fields) -> Result<Held, Refusal> {
+        let held = self.held(key, Kind::Hash)?;
+        Ok(Held { owner: Some(self.changed_owner(key, held.record.as_deref(), user, labels)?), ..held })
+    }
+
     fn set_member(
         &mut self,
         key: &Key,
@@ -75,7 +94,7 @@ impl ApplyContext<'_> {
 
     /// The live session with this data type under `key`.
     pub(super) fn held(&mut self, key: &Key, kind: Kind) -> Result<Held, Refusal> {
-        Ok(Held { record: self.live_kind(key, kind)?, none: Fields::new() })
+        Ok(Held { record: self.live_kind(key, kind)?, none: Fields::new(), owner: None })
     }
 
     /// Writes the new fields, and creates or destroys the session as needed. The deadline stays.
@@ -93,12 +112,12 @@ impl ApplyContext<'_> {
             (Some(_), true) => self.end_as(key, Event::Emptied(event)),
             (Some(record), false) => {
                 self.check_change(kind, held.fields()?, &fields)?;
-                let contents = Contents { kind, fields, owner: record.owner.clone() };
+                let contents = Contents { kind, fields, owner: held.owner.clone().or_else(|| record.owner.clone()) };
                 self.rewrite(key, record, contents, times, Event::Changed(event));
             }
             (None, true) => {}
             (None, false) => {
-                self.create(key, Contents { kind, fields, owner: None }, times, Event::Changed(event))?;
+                self.create(key, Contents { kind, fields, owner: held.owner.clone() }, times, Event::Changed(event))?;
             }
         }
         Ok(())
@@ -113,11 +132,22 @@ impl ApplyContext<'_> {
         event: &'static str,
     ) -> Result<Outcome, Refusal> {
         let held = self.held(key, kind)?;
+        self.remove_held(key, kind, &held, names, event)
+    }
+
+    fn remove_held(
+        &mut self,
+        key: &Key,
+        kind: Kind,
+        held: &Held,
+        names: &[Box<[u8]>],
+        event: &'static str,
+    ) -> Result<Outcome, Refusal> {
         let old = held.fields()?;
         let fields = old.without(names.iter().map(|name| &**name));
         let removed = old.len() - fields.len();
         if removed > 0 {
-            self.write_held(key, kind, &held, fields, event)?;
+            self.write_held(key, kind, held, fields, event)?;
         }
         Ok(Outcome::Count(removed as i64))
     }

@@ -12,6 +12,7 @@ use super::{
 use crate::{
     digest,
     ids::{Key, NEVER, NamespaceId, RegionId, Stamp},
+    logins::is_mark,
     query::Expiring,
     session::{Life, Owner, Record},
 };
@@ -234,7 +235,8 @@ impl Index {
         if !owner.user.is_empty() {
             self.users.insert((namespace, digest::bytes(&owner.user), key.clone()));
         }
-        let labels = owner.labels.iter().map(|(name, value)| (namespace, name.clone(), value.clone(), key.clone()));
+        let labels = owner.labels.iter().filter(|(name, _)| !is_mark(name));
+        let labels = labels.map(|(name, value)| (namespace, name.clone(), value.clone(), key.clone()));
         self.labels.extend(labels);
     }
 

@@ -24,7 +24,8 @@ impl ApplyContext<'_> {
                 if current.is_some() && !replace {
                     return Err(Refusal::Busy);
                 }
-                let (contents, times) = (Contents { kind, fields, owner: None }, self.times(expiry, None));
+                let owner = self.owner_after_save(current.as_deref(), None);
+                let (contents, times) = (Contents { kind, fields, owner }, self.times(expiry, None));
                 let is_over = contents.fields.is_empty() && kind != Kind::String || times.idle_deadline <= self.stamp;
                 // The id stays in use, so it does not matter whether it might be used again.
                 let kept = current.as_deref().filter(|_| !is_over && self.state.edition >= Edition::Format4);
@@ -40,6 +41,8 @@ impl ApplyContext<'_> {
                 let lived = self.live(key).is_some();
                 if lived {
                     self.end(key, false);
+                } else {
+                    self.ban_expired(key);
                 }
                 Ok(Outcome::Count(i64::from(lived)))
             }

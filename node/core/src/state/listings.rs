@@ -4,6 +4,7 @@ use super::{State, Usage, read::Touched};
 use crate::{
     digest, glob,
     ids::{Key, NEVER, NamespaceId, SLOTS, Slot, Stamp, position},
+    logins::user_of,
     query::{Answer, Cursor, Filter, Line, PAGE_COUNT_MAX, Projection, View},
     session::Record,
 };
@@ -32,9 +33,22 @@ impl State {
     ) -> Answer {
         let mut lines = Vec::new();
         let next = self.page((now, touched), namespace, filter, from, count, |key, record| {
-            lines.extend(line(touched, key, record));
+            lines.extend(line(touched, key, record).map(|mut line| {
+                if filter.shows_last_use {
+                    line.view.written = self.last_use(key, &line.view).min(now);
+                }
+                line
+            }));
         });
         Answer::Page { lines, next }
+    }
+
+    /// The latest write, read or extension of a session that this replica knows of.
+    fn last_use(&self, key: &Key, view: &View) -> Stamp {
+        let read_after_ms = self.records.last_use(key).map_or(0, |last_use| last_use.read_after_ms());
+        let extended =
+            if view.idle_timeout_ms > 0 { view.idle_deadline.saturating_sub(view.idle_timeout_ms) } else { 0 };
+        view.written.saturating_add(read_after_ms).max(extended)
     }
 
     /// Counts the matching sessions of one page and returns where to continue. Counting all of a large namespace at
@@ -179,12 +193,13 @@ fn line(touched: Touched<'_>, key: &Key, record: &Record) -> Option<Line> {
 }
 
 fn passes(touched: Touched<'_>, filter: &Filter, key: &Key, record: &Record) -> bool {
-    let Filter { user, label, expiring_before, kind, pattern } = filter;
+    let Filter { user, label, expiring_before, kind, pattern, has_user, shows_last_use: _ } = filter;
     let owner = record.owner.as_deref();
     let deadline = super::read::idle_deadline(touched, key, record).min(record.absolute_deadline);
     user.as_ref().is_none_or(|user| owner.is_some_and(|owner| owner.user == *user))
         && label.as_ref().is_none_or(|(name, value)| owner.is_some_and(|owner| owner.labels.get(name) == Some(value)))
         && expiring_before.is_none_or(|before| deadline < before)
+        && (!has_user || user_of(owner).is_some())
         && kind.is_none_or(|kind| record.kind == kind)
         && pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, key.id()))
 }

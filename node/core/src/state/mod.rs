@@ -7,6 +7,7 @@
 //! `cold_fields` decides which fields stay in memory.
 
 mod apply_context;
+mod bans;
 mod buckets;
 mod bulk;
 mod catch_up;
@@ -27,6 +28,7 @@ mod legacy;
 mod lifetimes;
 mod listings;
 mod lists;
+mod logins;
 mod migration;
 mod number;
 mod outbox;
@@ -293,7 +295,7 @@ impl State {
             return Outcome::Refused(refusal);
         }
         let rules = if self.plants.has(Bug::OtherWaysRevive) { rules_that_revive(rules, &op) } else { rules };
-        let mut context = ApplyContext { state: self, stamp, command_rules: rules, rules, effects };
+        let mut context = ApplyContext { state: self, stamp, command_rules: rules, rules, is_save: false, effects };
         if let Some(deadline) = touched {
             context.extend(&key, None, deadline);
         }

@@ -516,8 +516,10 @@ impl ApplyContext<'_> {
         Self::fields(&record)?;
         let version = self.next_version(key, record.home, record.version);
         let owned = Record { version, written: self.stamp, owner: Some(owner), ..Record::clone(&record) };
+        // The user is not new to the session, only to the index.
+        let owned = self.marked(Some(&owned), owned.clone());
         if self.state.is_revoked(key, &owned) {
-            self.end(key, false);
+            self.end_logged_out(key);
         } else {
             self.place(key, owned, told_as(&record));
         }

@@ -99,7 +99,17 @@ impl ApplyContext<'_> {
             (None, true) => Outcome::Nothing,
             (_, false) => Outcome::Done,
         };
-        if !condition.is_met(current.is_some()) {
+        let owner = self.owner_after_save(current.as_deref(), owner);
+        // A banned save is answered like a failed condition. An error would fail the page of a user who is merely logged out.
+        let is_allowed = match condition {
+            Condition::Restart => true,
+            Condition::IfExpired { idle_ms } => self.may_resume(key, idle_ms, owner.as_deref()),
+            Condition::Always | Condition::IfAbsent | Condition::IfPresent => {
+                let known = current.clone().or_else(|| self.state.records.get(key));
+                !known.is_some_and(|known| self.is_banned(key, &known, owner.as_deref()))
+            }
+        };
+        if !is_allowed || !condition.is_met(current.is_some()) {
             return Ok(if get { old } else { Outcome::Nothing });
         }
         let (fields, times) = (Fields::value(value), self.times(expiry, current.as_deref()));
@@ -117,7 +127,11 @@ impl ApplyContext<'_> {
         if current.is_some() {
             self.check_owner(key, contents.owner.as_deref())?;
         }
-        self.write(key, current.as_deref(), contents, times, event)?;
+        if condition == Condition::Restart {
+            self.create_after(key, None, contents, times, event)?;
+        } else {
+            self.write(key, current.as_deref(), contents, times, event)?;
+        }
         Ok(old)
     }
 

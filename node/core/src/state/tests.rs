@@ -5,6 +5,7 @@ mod digests;
 mod edits;
 mod engine;
 mod followed;
+mod late_saves;
 mod leaving;
 mod lists;
 mod logins;

@@ -72,6 +72,8 @@ mod tests {
             ("size_warn", "10KiB"),
             ("max_sessions", "1000"),
             ("max_bytes", "10GiB"),
+            ("max_sessions_per_user", "5"),
+            ("max_lifetime", "12h"),
             ("db", "3"),
             ("fields", "json"),
             ("user_path", "passport.user"),

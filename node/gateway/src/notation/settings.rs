@@ -10,10 +10,12 @@ const SIZE: &str = "a size such as 100KiB";
 
 /// The words for the settings that are a choice.
 const ABROAD: [(&str, Abroad); 2] = [("forward", Abroad::Forward), ("refuse", Abroad::Refuse)];
-const AFTER_DESTROY: [(&str, AfterDestroy); 2] = [("create", AfterDestroy::Create), ("refuse", AfterDestroy::Refuse)];
+const AFTER_DESTROY: [(&str, AfterDestroy); 3] =
+    [("create", AfterDestroy::Create), ("refuse", AfterDestroy::Refuse), ("anonymous", AfterDestroy::Anonymous)];
 const CONSISTENCY: [(&str, Consistency); 3] =
     [("strong", Consistency::Strong), ("bounded", Consistency::Bounded), ("local", Consistency::Local)];
-const FIELDS: [(&str, FieldsFormat); 2] = [("opaque", FieldsFormat::Opaque), ("json", FieldsFormat::Json)];
+const FIELDS: [(&str, FieldsFormat); 3] =
+    [("opaque", FieldsFormat::Opaque), ("json", FieldsFormat::Json), ("auto", FieldsFormat::Auto)];
 const LOGOUT_ACK: [(&str, LogoutAck); 2] = [("geo", LogoutAck::Geo), ("local", LogoutAck::Local)];
 const READS: [(&str, Reads); 2] = [("anywhere", Reads::Anywhere), ("home", Reads::Home)];
 const SAVES: [(&str, ConcurrentSaves); 2] = [("last", ConcurrentSaves::LastWins), ("merge", ConcurrentSaves::Merge)];
@@ -57,6 +59,14 @@ pub const SETTINGS: &[Setting] = &[
         set: |policy, text| put(&mut policy.foreign_absolute_ms, parse_duration(text).filter(|ms| *ms > 0)),
     },
     Setting {
+        name: "max_lifetime",
+        value: "DURATION|none",
+        help: "Absolute timeout of a session with a client-supplied id, from its creation",
+        form: DURATION_OR_NONE,
+        show: |policy| or_none(policy.login_limits.lifetime_ms, show_duration),
+        set: |policy, text| put(&mut policy.login_limits.lifetime_ms, none_or(text, parse_duration)),
+    },
+    Setting {
         name: "touch_interval",
         value: "DURATION|always|never|auto",
         help: "Minimum extension of the expiry time that is written to the log; auto is a tenth of the idle timeout, at most 1m",
@@ -87,9 +97,9 @@ pub const SETTINGS: &[Setting] = &[
     },
     Setting {
         name: "after_destroy",
-        value: "create|refuse",
-        help: "Whether a SET on a destroyed session creates a new one or is rejected",
-        form: "create (as Redis does) or refuse",
+        value: "create|refuse|anonymous",
+        help: "Whether a SET on a destroyed session creates a new one, is rejected, or may only create one without a user",
+        form: "create (as Redis does), refuse or anonymous",
         show: |policy| word(&AFTER_DESTROY, policy.after_destroy),
         set: |policy, text| put(&mut policy.after_destroy, meaning(&AFTER_DESTROY, text)),
     },
@@ -126,6 +136,14 @@ pub const SETTINGS: &[Setting] = &[
         set: |policy, text| put(&mut policy.sessions_max, none_or(text, |text| text.parse().ok())),
     },
     Setting {
+        name: "max_sessions_per_user",
+        value: "COUNT|none",
+        help: "End a user's oldest sessions when a login exceeds this number",
+        form: "a number, or none",
+        show: |policy| or_none(policy.login_limits.sessions_per_user, |count| count.to_string()),
+        set: |policy, text| put(&mut policy.login_limits.sessions_per_user, none_or(text, |text| text.parse().ok())),
+    },
+    Setting {
         name: "max_bytes",
         value: "SIZE|none",
         help: "Quota: reject new sessions beyond this total size",
@@ -146,16 +164,16 @@ pub const SETTINGS: &[Setting] = &[
     },
     Setting {
         name: "fields",
-        value: "opaque|json",
-        help: "Value format; json enables the paths for the user, labels and redacted fields",
-        form: "opaque or json",
+        value: "opaque|json|auto",
+        help: "Value format; json enables the paths for the user, labels and redacted fields; auto also finds the user and labels in pickle, PHP, MessagePack and hashes",
+        form: "opaque, json or auto",
         show: |policy| word(&FIELDS, policy.fields),
         set: |policy, text| put(&mut policy.fields, meaning(&FIELDS, text)),
     },
     Setting {
         name: "user_path",
         value: "PATH",
-        help: "JSON path of the user, such as passport.user; empty for none",
+        help: "Path of the user in a session, such as passport.user; empty for none",
         form: "a path such as passport.user",
         show: |policy| policy.user_path.clone(),
         set: |policy, text| put(&mut policy.user_path, Some(text.to_owned())),
@@ -163,7 +181,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "label_paths",
         value: "NAME=PATH,...",
-        help: "Labels and their JSON paths, such as role=user.role,plan=plan; empty for none",
+        help: "Labels and their paths, such as role=user.role,plan=plan; empty for none",
         form: "name=path,name=path",
         show: |policy| {
             let pairs: Vec<String> = policy.label_paths.iter().map(|(name, path)| format!("{name}={path}")).collect();
@@ -257,7 +275,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "concurrent_saves",
         value: "last|merge",
-        help: "How to resolve concurrent saves of a session: the last write wins, or merge the changed fields (needs fields = json)",
+        help: "How to resolve concurrent saves of a session: the last write wins, or merge the changed fields (of JSON; needs fields = json or auto)",
         form: "last (as in Redis) or merge",
         show: |policy| word(&SAVES, policy.concurrent_saves),
         set: |policy, text| put(&mut policy.concurrent_saves, meaning(&SAVES, text)),

@@ -169,6 +169,7 @@ fn may_release(op: &Op) -> bool {
     matches!(
         op,
         Op::HashRemove { .. }
+            | Op::HashRemoveOwned { .. }
             | Op::SetRemove { .. }
             | Op::SortedRemove { .. }
             | Op::ListRemove { .. }

@@ -12,23 +12,27 @@ use crate::{
     namespace_policy,
     reply::{REPLY_BYTES_MAX, Reply},
 };
-use sojourn_core::{Fields, Kind, Op, Projection};
+use sojourn_cluster::backend::formats::hash_changes;
+use sojourn_core::{Fields, Kind, Op, Projection, policy::FieldsFormat};
 
 const WRITES: u32 = WRITE | DENYOOM | FAST;
 
 pub const COMMANDS: &[Spec] = &[
-    HASHES
-        .command("hset", -4, |call| call.write(Op::HashSet { fields: given(call)?, only_new: false }, tell_count))
-        .flags(WRITES | MANY)
-        .docs("2.0.0", "key field value [field value ...]", "Sets fields of a hash, leaving other fields unchanged."),
-    HASHES
-        .command("hmset", -4, |call| call.write(Op::HashSet { fields: given(call)?, only_new: false }, tell_ok))
-        .flags(WRITES | MANY)
-        .docs("2.0.0", "key field value [field value ...]", "Sets fields of a hash, leaving other fields unchanged."),
-    HASHES
-        .command("hsetnx", 4, |call| call.write(Op::HashSet { fields: given(call)?, only_new: true }, tell_count))
-        .flags(WRITES)
-        .docs("2.0.0", "key field value", "Sets a field of a hash only if it is new."),
+    HASHES.command("hset", -4, |call| call.write(set_op(call, false)?, tell_count)).flags(WRITES | MANY).docs(
+        "2.0.0",
+        "key field value [field value ...]",
+        "Sets fields of a hash, leaving other fields unchanged.",
+    ),
+    HASHES.command("hmset", -4, |call| call.write(set_op(call, false)?, tell_ok)).flags(WRITES | MANY).docs(
+        "2.0.0",
+        "key field value [field value ...]",
+        "Sets fields of a hash, leaving other fields unchanged.",
+    ),
+    HASHES.command("hsetnx", 4, |call| call.write(set_op(call, true)?, tell_count)).flags(WRITES).docs(
+        "2.0.0",
+        "key field value",
+        "Sets a field of a hash only if it is new.",
+    ),
     HASHES.command("hget", 3, |call| one_field(call, Kind::Hash, Reply::bulk_or_null)).flags(READONLY | FAST).docs(
         "2.0.0",
         "key field",
@@ -44,10 +48,11 @@ pub const COMMANDS: &[Spec] = &[
         "key",
         "Returns all fields of a hash with their values.",
     ),
-    HASHES
-        .command("hdel", -3, |call| call.write(Op::HashRemove { names: call.words_from(2) }, tell_count))
-        .flags(WRITE | FAST | MANY)
-        .docs("2.0.0", "key field [field ...]", "Removes fields of a hash. Deletes the hash if no fields remain."),
+    HASHES.command("hdel", -3, |call| call.write(remove_op(call)?, tell_count)).flags(WRITE | FAST | MANY).docs(
+        "2.0.0",
+        "key field [field ...]",
+        "Removes fields of a hash. Deletes the hash if no fields remain.",
+    ),
     HASHES
         .command("hexists", 3, |call| one_field(call, Kind::Hash, |reply, value| reply.flag(value.is_some())))
         .flags(READONLY | FAST)
@@ -75,6 +80,23 @@ pub const COMMANDS: &[Spec] = &[
         "Increments the floating-point value of a field.",
     ),
 ];
+
+fn set_op(call: &Call<'_>, only_new: bool) -> Result<Op, Error> {
+    let fields = given(call)?;
+    Ok(match hash_changes(&call.namespace()?.policy, &fields) {
+        Some((user, labels)) => Op::HashSetOwned { fields, only_new, user, labels },
+        None => Op::HashSet { fields, only_new },
+    })
+}
+
+fn remove_op(call: &Call<'_>) -> Result<Op, Error> {
+    let (policy, names) = (&call.namespace()?.policy, call.words_from(2));
+    let emptied = || Fields::from_slices(names.iter().map(|name| (&**name, &[][..])).collect());
+    Ok(match (policy.fields == FieldsFormat::Auto).then(|| hash_changes(policy, &emptied())).flatten() {
+        Some((user, labels)) => Op::HashRemoveOwned { names, user, labels },
+        None => Op::HashRemove { names },
+    })
+}
 
 /// The fields and values of the request, from its third word on.
 fn given(call: &Call<'_>) -> Result<Fields, Error> {

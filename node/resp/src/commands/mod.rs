@@ -38,6 +38,7 @@ mod sorted_ranges;
 mod strings;
 mod tracking;
 mod transactions;
+mod user_sessions;
 mod usual_scripts;
 mod watching;
 
@@ -55,7 +56,7 @@ use super::{
 };
 use std::{collections::HashMap, sync::LazyLock};
 
-static FAMILIES: [&[Spec]; 27] = [
+static FAMILIES: [&[Spec]; 28] = [
     connection::COMMANDS,
     strings::COMMANDS,
     keys::COMMANDS,
@@ -79,6 +80,7 @@ static FAMILIES: [&[Spec]; 27] = [
     server::COMMANDS,
     acl::COMMANDS,
     revoke::COMMANDS,
+    user_sessions::COMMANDS,
     describe::COMMANDS,
     info::COMMANDS,
     watching::COMMANDS,

@@ -25,6 +25,7 @@ fn action(spec: &Spec) -> Option<(&'static str, bool)> {
         "monitor" => Some(("client.monitor", true)),
         "config|set" => Some(("namespace.events", false)),
         "flushall" | "flushdb" => Some(("namespace.clear", false)),
+        "sojourn.logout" => Some(("session.revoke-others", false)),
         "sojourn.revoke" => Some(("session.revoke", false)),
         _ => None,
     }
@@ -98,7 +99,9 @@ fn target(call: &Call<'_>) -> Result<Target, Error> {
         "client|kill" => Some(("clients", text(&words[2..]))),
         "config|set" => Some(("settings", text(&words[2..].iter().step_by(2).copied().collect::<Vec<_>>()))),
         // The hash under which sessions are listed.
-        "sojourn.revoke" => Some(("user", namespace.region.mint_key.pseudonym(namespace.id, call.args.at(1)))),
+        "sojourn.logout" | "sojourn.revoke" => {
+            Some(("user", namespace.region.mint_key.pseudonym(namespace.id, call.args.at(1))))
+        }
         _ => None,
     };
     let same = [(PORT, "redis".to_owned()), ("namespace", namespace.name.clone())];

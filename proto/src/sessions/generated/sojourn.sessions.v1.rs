@@ -852,6 +852,64 @@ pub mod reply {
         ReadUser(super::ReadUserResponse),
     }
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListUserSessionsRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub user: ::prost::bytes::Bytes,
+    /// The id of the caller's own session, which sets `current` in the response. May be empty.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub current_id: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListUserSessionsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub sessions: ::prost::alloc::vec::Vec<UserSession>,
+}
+/// One of a user's sessions. Times are in ms since the Unix epoch.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UserSession {
+    /// Names the session in `EndUserSessions`. It grants no access, so it is safe in a page.
+    #[prost(string, tag = "1")]
+    pub handle: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub current: bool,
+    /// The time of the login, if the namespace records it, or else of the session's creation.
+    #[prost(uint64, tag = "3")]
+    pub created_at_ms: u64,
+    /// The last use that the answering region knows of.
+    #[prost(uint64, tag = "4")]
+    pub last_used_at_ms: u64,
+    /// The name of its home region.
+    #[prost(string, tag = "5")]
+    pub region: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "6")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EndUserSessionsRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub user: ::prost::bytes::Bytes,
+    #[prost(oneof = "end_user_sessions_request::Selection", tags = "2, 3")]
+    pub selection: ::core::option::Option<end_user_sessions_request::Selection>,
+}
+/// Nested message and enum types in `EndUserSessionsRequest`.
+pub mod end_user_sessions_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Selection {
+        /// End the session with this handle, if it belongs to the user.
+        #[prost(string, tag = "2")]
+        Handle(::prost::alloc::string::String),
+        /// End all sessions of the user but the one with this id.
+        #[prost(bytes, tag = "3")]
+        ExceptId(::prost::bytes::Bytes),
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EndUserSessionsResponse {
+    /// How many sessions this call deleted.
+    #[prost(uint64, tag = "1")]
+    pub ended: u64,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ChangeKind {
@@ -1225,6 +1283,61 @@ pub mod sessions_client {
                 .insert(GrpcMethod::new("sojourn.sessions.v1.Sessions", "Revoke"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists a user's sessions in all regions, newest first and without their ids, for a "Your devices" page. A change in
+        /// another region shows once it has replicated.
+        pub async fn list_user_sessions(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListUserSessionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListUserSessionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::sessions::codec::SmallBuffers::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/sojourn.sessions.v1.Sessions/ListUserSessions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("sojourn.sessions.v1.Sessions", "ListUserSessions"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes one of a user's sessions, or all but one, in all regions. Safe to repeat.
+        pub async fn end_user_sessions(
+            &mut self,
+            request: impl tonic::IntoRequest<super::EndUserSessionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::EndUserSessionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::sessions::codec::SmallBuffers::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/sojourn.sessions.v1.Sessions/EndUserSessions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("sojourn.sessions.v1.Sessions", "EndUserSessions"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Lists sessions without their fields, in pages and in a stable order. A session that exists throughout is listed
         /// exactly once.
         pub async fn list(
@@ -1446,6 +1559,23 @@ pub mod sessions_server {
             &self,
             request: tonic::Request<super::RevokeRequest>,
         ) -> std::result::Result<tonic::Response<super::RevokeResponse>, tonic::Status>;
+        /// Lists a user's sessions in all regions, newest first and without their ids, for a "Your devices" page. A change in
+        /// another region shows once it has replicated.
+        async fn list_user_sessions(
+            &self,
+            request: tonic::Request<super::ListUserSessionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListUserSessionsResponse>,
+            tonic::Status,
+        >;
+        /// Deletes one of a user's sessions, or all but one, in all regions. Safe to repeat.
+        async fn end_user_sessions(
+            &self,
+            request: tonic::Request<super::EndUserSessionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::EndUserSessionsResponse>,
+            tonic::Status,
+        >;
         /// Server streaming response type for the List method.
         type ListStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ListResponse, tonic::Status>,
@@ -1999,6 +2129,96 @@ pub mod sessions_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RevokeSvc(inner);
+                        let codec = crate::sessions::codec::SmallBuffers::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/sojourn.sessions.v1.Sessions/ListUserSessions" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListUserSessionsSvc<T: Sessions>(pub Arc<T>);
+                    impl<
+                        T: Sessions,
+                    > tonic::server::UnaryService<super::ListUserSessionsRequest>
+                    for ListUserSessionsSvc<T> {
+                        type Response = super::ListUserSessionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListUserSessionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Sessions>::list_user_sessions(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListUserSessionsSvc(inner);
+                        let codec = crate::sessions::codec::SmallBuffers::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/sojourn.sessions.v1.Sessions/EndUserSessions" => {
+                    #[allow(non_camel_case_types)]
+                    struct EndUserSessionsSvc<T: Sessions>(pub Arc<T>);
+                    impl<
+                        T: Sessions,
+                    > tonic::server::UnaryService<super::EndUserSessionsRequest>
+                    for EndUserSessionsSvc<T> {
+                        type Response = super::EndUserSessionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::EndUserSessionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Sessions>::end_user_sessions(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = EndUserSessionsSvc(inner);
                         let codec = crate::sessions::codec::SmallBuffers::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

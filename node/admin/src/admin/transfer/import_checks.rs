@@ -7,13 +7,13 @@ use sojourn_cluster::backend::{
         ids::{BadId, check_id},
         redaction,
     },
-    json,
+    formats,
 };
 use sojourn_core::{
     Fields, Incarnation, Key, KeyError, Kind, Owner, RegionId, Stamp, Version, View,
     control::ControlState,
     minted_ids::Provenance,
-    policy::{FieldsFormat, Namespace, Policy},
+    policy::{Namespace, Policy},
     region::RegionState,
 };
 
@@ -154,14 +154,14 @@ impl Destination<'_> {
 
 /// The fields without those that the namespace never stores, and the owner if it finds that in values.
 fn prepared(policy: &Policy, kind: Kind, fields: Fields) -> (Fields, Option<Box<Owner>>) {
-    let is_json = kind == Kind::String && policy.fields == FieldsFormat::Json;
-    let document = fields.get(b"").filter(|_| is_json).and_then(json::read);
-    (redaction::session(policy, kind, fields), document.map(|document| Box::new(json::owner(policy, &document))))
+    let owner = formats::owner_of(policy, kind, &fields).filter(|owner| *owner != Owner::default());
+    (redaction::session(policy, kind, fields), owner.map(Box::new))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use sojourn_core::policy::FieldsFormat;
     use sojourn_core::{
         Slot,
         minted_ids::{MintKey, Minted},

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use quota::Quota;
 use sojourn_core::{
     Fields,
-    policy::{FieldsFormat, Policy, Stay},
+    policy::{Policy, Stay},
 };
 use std::time::{Duration, Instant};
 
@@ -82,7 +82,7 @@ impl Admission {
 
 /// The largest fields, or the largest members of a JSON value.
 fn largest(policy: &Policy, fields: &Fields) -> Vec<(Box<[u8]>, u64)> {
-    match fields.get(b"").filter(|_| policy.fields == FieldsFormat::Json && fields.len() == 1).and_then(json::read) {
+    match fields.get(b"").filter(|_| policy.fields.reads_json() && fields.len() == 1).and_then(json::read) {
         Some(document) => json::largest(&document),
         None => {
             json::top(fields.iter().map(|(name, value)| (name.into(), (name.len() + value.len()) as u64)).collect())
@@ -93,6 +93,7 @@ fn largest(policy: &Policy, fields: &Fields) -> Vec<(Box<[u8]>, u64)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use sojourn_core::policy::FieldsFormat;
 
     #[test]
     fn only_what_is_stored_counts_towards_the_limits() {

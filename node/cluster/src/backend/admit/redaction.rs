@@ -4,10 +4,7 @@
 
 use crate::backend::json;
 use serde_json::Value;
-use sojourn_core::{
-    Fields, Kind,
-    policy::{FieldsFormat, Policy},
-};
+use sojourn_core::{Fields, Kind, policy::Policy};
 
 /// The fields of a hash or the value of a string, without what the namespace never stores.
 pub fn fields(policy: &Policy, mut fields: Fields) -> Fields {
@@ -27,7 +24,7 @@ pub fn session(policy: &Policy, kind: Kind, contents: Fields) -> Fields {
 
 /// A value without what the namespace never stores; `None` if it has nothing of that.
 pub fn value(policy: &Policy, text: &[u8]) -> Option<Box<[u8]>> {
-    if policy.fields != FieldsFormat::Json {
+    if !policy.fields.reads_json() {
         return None;
     }
     let cut = |kept: Option<Vec<u8>>, path: &String| without(kept.as_deref().unwrap_or(text), path).or(kept);
@@ -85,6 +82,7 @@ fn split(text: &[u8], separator: u8) -> impl Iterator<Item = &[u8]> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use sojourn_core::policy::FieldsFormat;
 
     fn policy() -> Policy {
         let redact = ["password", "card.number", "list.1.cvc", "not.there"].map(str::to_owned).into();

@@ -111,10 +111,10 @@ impl Eraser {
         // Entries are not indexed again when `user_path` changes.
         let region = store.region();
         let namespace = region.namespaces.get(&key.namespace()).filter(|it| !it.policy.user_path.is_empty());
-        let (Some(namespace), Some(fields), Kind::String) = (namespace, side.fields, side.kind) else {
+        let (Some(namespace), Some(fields), Kind::String | Kind::Hash) = (namespace, side.fields, side.kind) else {
             return Ok(false);
         };
-        let Some(user) = user_in(&self.codec, &namespace.policy, key, fields)? else { return Ok(false) };
+        let Some(user) = user_in(&self.codec, &namespace.policy, key, (side.kind, fields))? else { return Ok(false) };
         Ok(side.incarnation.stamp < revocation_of(store, namespace.id, &user).await?.erased_at)
     }
 }

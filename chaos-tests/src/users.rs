@@ -1,0 +1,167 @@
+//! `chaos-tests users`: how long it takes to list a user's sessions, and what reading the user adds to a save.
+
+use crate::figures::{at, median, table, tell};
+use anyhow::{Context, ensure};
+use clap::Args;
+use sojourn_test_kit::{
+    client::{
+        admin::{ask, set_settings},
+        resp::{Client, Reply},
+    },
+    cluster::{Node, Region, Spec},
+};
+use std::{thread, time::Instant};
+
+const SESSIONS_PER_USER: usize = 5;
+const LISTINGS: usize = 1_000;
+
+/// Connections that save at once, each one session at a time.
+const WRITERS: usize = 16;
+
+/// Rounds with and without reading alternate, so that a drifting machine affects both alike.
+const ROUNDS: usize = 7;
+
+/// The options of `chaos-tests users`.
+#[derive(Debug, Args)]
+pub struct UsersArgs {
+    /// The sessions among which one user's are listed; 0 skips this part.
+    #[arg(long, default_value_t = 1_000_000)]
+    sessions: usize,
+    /// The saves in each round; 0 skips this part.
+    #[arg(long, default_value_t = 8_000)]
+    saves: usize,
+    /// The nodes of the region.
+    #[arg(long, default_value_t = 3)]
+    nodes: usize,
+}
+
+/// Runs both measurements and prints them.
+///
+/// # Errors
+/// The region does not start, or gives a wrong answer.
+pub fn run(args: &UsersArgs) -> anyhow::Result<()> {
+    let region = Region::start(&Spec::new("na", args.nodes))?;
+    set_settings(region.nodes(), &[("fields", "auto"), ("user_path", "user"), ("after_destroy", "anonymous")])?;
+    if args.saves > 0 {
+        measure_saves(&region, args.saves)?;
+    }
+    if args.sessions > 0 {
+        measure_listings(&region, args.sessions.div_ceil(SESSIONS_PER_USER))?;
+    }
+    Ok(())
+}
+
+fn measure_saves(region: &Region, saves: usize) -> anyhow::Result<()> {
+    let plain = r#"{"namespace":"plain","settings":{"db":"1"}}"#;
+    ask(region.first().http, "POST", "/v1/namespaces", plain)?;
+    let mut report = table(&["Format", "Bytes", "CPU per save, unread", "With its user", "Added"], 1);
+    for format in [Format::Json, Format::Pickle, Format::Php, Format::MessagePack] {
+        let (mut unread, mut read, mut added) = (Vec::new(), Vec::new(), Vec::new());
+        for _ in 0..ROUNDS {
+            let (without, with) = (save_cost_us(region, 1, format, saves)?, save_cost_us(region, 0, format, saves)?);
+            unread.push(without);
+            read.push(with);
+            added.push(100.0 * (with / without - 1.0));
+        }
+        ensure!(count_sessions(&mut region.first().connect()?, "0-0")? == 1, "no user was found in {format:?}");
+        let [unread, read] = [unread, read].map(|costs| format!("{:.0} µs", median(costs)));
+        report.add_row([
+            format!("{format:?}"),
+            format.session("0-0").len().to_string(),
+            unread,
+            read,
+            format!("{:.1}%", median(added)),
+        ]);
+    }
+    tell(&report.to_string());
+    Ok(())
+}
+
+/// The CPU time of all nodes for one save in a database.
+fn save_cost_us(region: &Region, database: u32, format: Format, saves: usize) -> anyhow::Result<f64> {
+    let cpu = || region.nodes().iter().map(|node| node.usage().cpu.as_secs_f64()).sum::<f64>();
+    let (before, each) = (cpu(), saves.div_ceil(WRITERS));
+    in_parallel(region.first(), |writer, client| {
+        ensure!(client.say(&format!("SELECT {database}"))? == Reply::Okay, "no database {database}");
+        (0..each).try_for_each(|number| {
+            let user = format!("{writer}-{}", number % 100);
+            write(client, &[b"SET", user.as_bytes(), &format.session(&user), b"EX", b"3600"])
+        })
+    })?;
+    Ok((cpu() - before) * 1e6 / (each * WRITERS) as f64)
+}
+
+fn measure_listings(region: &Region, users: usize) -> anyhow::Result<()> {
+    in_parallel(region.first(), |writer, client| {
+        for sessions in Vec::from_iter((writer..users * SESSIONS_PER_USER).step_by(WRITERS)).chunks(100) {
+            let pair = |number: &usize| [format!("sess:{number:032}"), format!(r#"{{"user":{}}}"#, number % users)];
+            let words = Vec::from_iter(["MSET".to_owned()].into_iter().chain(sessions.iter().flat_map(pair)));
+            write(client, &Vec::from_iter(words.iter().map(String::as_bytes)))?;
+        }
+        Ok(())
+    })?;
+    let (mut client, mut times_ms) = (region.first().connect()?, Vec::new());
+    for user in (0..LISTINGS).map(|number| (number * users / LISTINGS).to_string()) {
+        let began = Instant::now();
+        ensure!(count_sessions(&mut client, &user)? == SESSIONS_PER_USER, "sessions of user {user} are missing");
+        times_ms.push(began.elapsed().as_secs_f64() * 1e3);
+    }
+    let [p50, p99] = [0.5, 0.99].map(|part| at(&mut times_ms, part).unwrap_or_default());
+    tell(&format!(
+        "Listing {SESSIONS_PER_USER} of {} sessions: p50 {p50:.2} ms, p99 {p99:.2} ms",
+        users * SESSIONS_PER_USER
+    ));
+    Ok(())
+}
+
+fn count_sessions(client: &mut Client, user: &str) -> anyhow::Result<usize> {
+    let reply = client.call(&[b"SOJOURN.SESSIONS", user.as_bytes()])?;
+    Ok(reply.as_sequence().with_context(|| format!("the listing failed: {reply:?}"))?.len())
+}
+
+fn write(client: &mut Client, command: &[&[u8]]) -> anyhow::Result<()> {
+    let reply = client.until_answered(command)?;
+    ensure!(reply == Reply::Okay, "a save failed: {reply:?}");
+    Ok(())
+}
+
+fn in_parallel(node: &Node, work: impl Fn(usize, &mut Client) -> anyhow::Result<()> + Sync) -> anyhow::Result<()> {
+    let (work, clients) = (&work, (0..WRITERS).map(|_| node.connect()).collect::<anyhow::Result<Vec<_>>>()?);
+    thread::scope(|scope| {
+        let writers =
+            clients.into_iter().enumerate().map(|(writer, mut client)| scope.spawn(move || work(writer, &mut client)));
+        Vec::from_iter(writers).into_iter().try_for_each(|writer| writer.join().ok().context("a writer panicked")?)
+    })
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Format {
+    Json,
+    Pickle,
+    Php,
+    MessagePack,
+}
+
+impl Format {
+    /// A session of 15 strings. The user comes last, so all of it has to be read.
+    fn session(self, user: &str) -> Vec<u8> {
+        let filler = (0..14).map(|number| (format!("field_{number}"), "a value of 24 characters"));
+        let members = filler.chain([("user".to_owned(), user)]).map(|(name, value)| match self {
+            Self::Json => format!(r#""{name}":"{value}""#).into_bytes(),
+            Self::Php => format!(r#"{name}|s:{}:"{value}";"#, value.len()).into_bytes(),
+            Self::Pickle => {
+                [&*name, value].map(|text| [&[0x8c, text.len() as u8], text.as_bytes(), &[0x94]].concat()).concat()
+            }
+            Self::MessagePack => {
+                [&*name, value].map(|text| [&[0xd9, text.len() as u8], text.as_bytes()].concat()).concat()
+            }
+        });
+        let [head, separator, tail]: [&[u8]; 3] = match self {
+            Self::Json => [b"{", b",", b"}"],
+            Self::Pickle => [b"\x80\x05}\x94(", b"", b"u."],
+            Self::Php => [b"", b"", b""],
+            Self::MessagePack => [b"\x8f", b"", b""],
+        };
+        [head, &Vec::from_iter(members).join(separator), tail].concat()
+    }
+}

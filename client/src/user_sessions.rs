@@ -1,0 +1,60 @@
+//! Lists and ends the sessions of one user.
+
+use crate::{Client, Error, SessionId};
+use bytes::Bytes;
+use sojourn_proto::sessions::v1::{self, end_user_sessions_request::Selection};
+use std::collections::BTreeMap;
+
+/// One of a user's sessions, without its id or fields. Times are in ms since the Unix epoch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UserSession {
+    /// The [handle](SessionId::handle) of its id. It is safe to display.
+    pub handle: String,
+    /// The time of the login, if the namespace records it, or else of the session's creation.
+    pub created_at_ms: u64,
+    /// The last use that the answering region knows of.
+    pub last_used_at_ms: u64,
+    /// The name of its home region.
+    pub region: String,
+    /// Its labels.
+    pub labels: BTreeMap<Bytes, Bytes>,
+}
+
+impl Client {
+    /// Lists a user's sessions in all regions and residency areas, newest first.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if the namespace cannot find its sessions' users, or an upgrade to 0.6.0 is not finalized.
+    pub async fn user_sessions(&self, user: impl AsRef<[u8]>) -> Result<Vec<UserSession>, Error> {
+        let request =
+            v1::ListUserSessionsRequest { user: Bytes::copy_from_slice(user.as_ref()), current_id: Bytes::new() };
+        let listed = self.call_everywhere(request).await?.sessions.into_iter().map(|session| {
+            let v1::UserSession { handle, current: _, created_at_ms, last_used_at_ms, region, labels } = session;
+            let labels = labels.into_iter().map(|label| (label.name, label.value)).collect();
+            UserSession { handle, created_at_ms, last_used_at_ms, region, labels }
+        });
+        Ok(listed.collect())
+    }
+
+    /// Deletes the session with this handle, if it is the user's. Returns whether the last attempt deleted it.
+    ///
+    /// # Errors
+    /// As [`Client::user_sessions`].
+    pub async fn end_user_session(&self, user: impl AsRef<[u8]>, handle: &str) -> Result<bool, Error> {
+        Ok(self.end_selected(user.as_ref(), Selection::Handle(handle.to_owned())).await? > 0)
+    }
+
+    /// Deletes all sessions of a user but `current`. Returns how many the last attempt deleted.
+    ///
+    /// # Errors
+    /// As [`Client::user_sessions`]. Some sessions may already have been deleted.
+    pub async fn end_other_sessions(&self, user: impl AsRef<[u8]>, current: &SessionId) -> Result<u64, Error> {
+        self.end_selected(user.as_ref(), Selection::ExceptId(current.to_wire())).await
+    }
+
+    async fn end_selected(&self, user: &[u8], selection: Selection) -> Result<u64, Error> {
+        let request = v1::EndUserSessionsRequest { user: Bytes::copy_from_slice(user), selection: Some(selection) };
+        Ok(self.end_many(request).await?.ended)
+    }
+}

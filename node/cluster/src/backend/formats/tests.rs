@@ -1,0 +1,64 @@
+use super::*;
+
+/// Lines of a name and a value in hexadecimal, as Python, PHP and msgspec wrote it.
+const SAMPLES: &str = include_str!("samples.txt");
+
+fn at(value: &[u8], path: &str) -> Option<Found> {
+    find(FieldsFormat::Auto, value, path)
+}
+
+#[test]
+fn paths_are_found_behind_objects_and_decoys() {
+    for (name, value) in SAMPLES.lines().filter_map(|line| line.split_once(' ')) {
+        let value = hex::decode(value).expect("hexadecimal");
+        for (path, text) in
+            [("user", "änn"), ("auth.id", "5000000000"), ("auth.roles.1", "-300"), ("auth.paid", "true")]
+        {
+            assert_eq!(at(&value, path), Some(Found::display(text)), "{path} in {name}");
+        }
+        assert_eq!(at(&value, "auth"), Some(Found::Object), "{name}");
+        for path in ["none", "user.id", "auth.roles.2"] {
+            assert_eq!(at(&value, path), Some(Found::Nothing), "{path} in {name}");
+        }
+        assert_eq!(find(FieldsFormat::Json, &value, "user").is_some(), name == "json");
+        for length in 0..value.len() {
+            let user = at(&value[..length], "user").and_then(Found::into_text);
+            assert!(user.is_none_or(|user| *user == *"änn".as_bytes()), "{length} bytes of {name}");
+        }
+    }
+}
+
+#[test]
+fn nesting_does_not_hide_the_user() {
+    let formats: [[&[u8]; 5]; 4] = [
+        [b"{\"a\":", b"[", b"NaN", b"]", b",\"user\":7}"],
+        [b"a|", b"a:1:{i:0;", b"N;", b"}", b"user|i:7;"],
+        [b"\x82\xa1a", b"\x91", b"\xc0", b"", b"\xa4user\x07"],
+        [b"\x80\x04}(\x8c\x01a", b"]", b"N", b"a", b"\x8c\x04userK\x07u."],
+    ];
+    for [head, open, inner, close, tail] in formats {
+        let value = [head, &open.repeat(50_000), inner, &close.repeat(50_000), tail].concat();
+        assert_eq!(at(&value, "user"), Some(Found::display(7)));
+    }
+}
+
+#[test]
+fn only_objects_have_scoped_names() {
+    assert_eq!(at(b"me|O:1:\"U\":1:{s:5:\"\0*\0id\";i:7;}", "me.id"), Some(Found::display(7)));
+    assert_eq!(at(b"me|a:1:{s:5:\"\0*\0id\";i:7;}", "me.id"), Some(Found::Nothing));
+}
+
+#[test]
+fn a_write_to_a_hash_changes_the_user_only_by_its_field() {
+    let policy = Policy { fields: FieldsFormat::Auto, user_path: "auth.id".to_owned(), ..Policy::default() };
+    for (name, value, user) in [
+        ("auth.id", "ann", Some("ann")),
+        ("auth.id", "\"ann\"", Some("ann")),
+        ("auth", "{\"id\":7}", Some("7")),
+        ("auth", "", Some("")),
+        ("cart", "7", None),
+    ] {
+        let changes = hash_changes(&policy, &Fields::from_slices(vec![(name.as_bytes(), value.as_bytes())]));
+        assert_eq!(changes.and_then(|(user, _)| user).as_deref(), user.map(str::as_bytes));
+    }
+}

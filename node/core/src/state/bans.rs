@@ -1,0 +1,120 @@
+//! Keeps a slow request's save from bringing back a session that was ended on purpose.
+//!
+//! The id cannot simply be refused: Laravel and PHP go on using a visitor's cookie, and need an anonymous session under it to show
+//! the login form. So a tombstone says which writes it bans, and an anonymous session that replaces it inherits the ban.
+
+use super::{Edition, apply_context::ApplyContext};
+use crate::{
+    clock::CLOCKS_APART_MS_MAX,
+    command::{MintedIds, Rules},
+    ids::{Key, NEVER, Stamp},
+    logins::{Mark, user_of},
+    policy::TOMBSTONE_MS_MIN,
+    session::{Life, Owner, Record},
+};
+
+/// How long the id of a user's session stays banned: longer than any request runs.
+const LOGIN_BAN_MS: u64 = 60 * 60_000;
+
+/// The writes that may not create a session under an id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Ban {
+    /// All. The session's user was named by a command, so a late save looks like an anonymous one.
+    All = 1,
+    /// Those that name a user.
+    Logins = 2,
+    /// Plain `SET` and `HSET`, unless they are known to be anonymous. The session had no known user.
+    Saves = 3,
+}
+
+impl Ban {
+    /// The absolute deadline of its tombstone. The stored form of a record has no room for a flag.
+    pub fn as_deadline(self) -> Stamp {
+        NEVER - self as u64
+    }
+
+    pub fn duration_ms(self) -> u64 {
+        if self == Self::Saves { TOMBSTONE_MS_MIN } else { LOGIN_BAN_MS }
+    }
+
+    /// The ban that a record puts on its id at `now`, and when that ends.
+    pub fn of(record: &Record, now: Stamp) -> Option<(Self, Stamp)> {
+        let (ban, until) = match record.life.get() {
+            Life::Live => (Self::Logins, Mark::AnonymousUntil.on(record)?),
+            Life::Dead { at, .. } => {
+                let mut bans = [Self::All, Self::Logins, Self::Saves].into_iter();
+                let ban = bans.find(|ban| ban.as_deadline() == record.absolute_deadline)?;
+                (ban, at.saturating_add(ban.duration_ms()))
+            }
+        };
+        (now < until).then_some((ban, until))
+    }
+}
+
+impl ApplyContext<'_> {
+    /// The ban that the end of `old` leaves.
+    pub(super) fn ban_after(&self, key: &Key, old: &Record, expired: bool) -> Option<Ban> {
+        if self.state.edition < Edition::Format14 {
+            return None;
+        }
+        let rules = self.rules_of(key).logins;
+        let is_timed_out = Mark::Created.on(old).is_some() && self.stamp >= old.absolute_deadline
+            || rules.start_of(old).is_some_and(|start| self.stamp >= start.saturating_add(rules.lifetime_ms));
+        if Mark::Named.on(old).is_some() {
+            // However it ends: a late save would create a session that no revocation finds.
+            Some(Ban::All)
+        } else if user_of(old.owner.as_deref()).is_some() {
+            // A revoked session may be ended by the shard's leader, whose commands do not have the namespace's rules.
+            let is_revoked = Mark::Login.on(old).is_some() && self.state.is_revoked(key, old);
+            (is_timed_out || is_revoked || rules.protects_logouts && !expired).then_some(Ban::Logins)
+        } else {
+            Ban::of(old, self.stamp).map(|(ban, _)| ban).or(is_timed_out.then_some(Ban::Saves))
+        }
+    }
+
+    /// Whether a write with this owner may not follow `known`, the record under `key`.
+    pub(super) fn is_banned(&self, key: &Key, known: &Record, owner: Option<&Owner>) -> bool {
+        if self.state.edition < Edition::Format14 {
+            return false;
+        }
+        let (rules, user) = (self.rules.logins, user_of(owner));
+        match Ban::of(known, self.stamp) {
+            Some((Ban::All, _)) => true,
+            Some((Ban::Logins, _)) => user.is_some(),
+            Some((Ban::Saves, _)) => self.is_save && !rules.reads_users,
+            None => rules.protects_logouts && known.is_expiry() && self.was_revoked_since(key, known, user),
+        }
+    }
+
+    /// Whether `key` has a session that reached its idle deadline, and that nobody has used or revoked for `idle_ms`.
+    pub(super) fn may_resume(&self, key: &Key, idle_ms: u64, owner: Option<&Owner>) -> bool {
+        self.state.records.get(key).is_some_and(|ended| {
+            let last_use = ended.idle_deadline.saturating_sub(ended.idle_timeout_ms);
+            ended.is_expiry()
+                && Ban::of(&ended, self.stamp).is_none()
+                && last_use <= self.stamp.saturating_sub(idle_ms)
+                && !self.was_revoked_since(key, &ended, user_of(owner))
+        })
+    }
+
+    /// Whether a revocation may have missed a session because that had expired. No epoch is left of it, so clocks decide.
+    fn was_revoked_since(&self, key: &Key, ended: &Record, user: Option<&[u8]>) -> bool {
+        let (Some(user), MintedIds::UsedOnce { absolute_ms }) = (user, self.command_rules.minted_ids) else {
+            return false;
+        };
+        let name = self.state.residency.revoked_as(key.namespace(), user);
+        self.state.revocations.get(key.namespace(), &name).is_some_and(|revocation| {
+            let expired_ms = self.stamp.saturating_sub(ended.idle_deadline);
+            let age_ms = revocation.age_ms(&Rules { absolute_ms, ..self.rules }, self.stamp);
+            age_ms.is_none_or(|age_ms| age_ms <= expired_ms.saturating_add(CLOCKS_APART_MS_MAX))
+        })
+    }
+
+    /// Handles a logout that finds its session expired. Another request may have loaded it in time, and still save it.
+    pub(super) fn ban_expired(&mut self, key: &Key) {
+        let is_open = |ended: &Record| ended.is_expiry() && !ended.is_brief() && Ban::of(ended, self.stamp).is_none();
+        if self.rules.logins.protects_logouts && self.state.records.get(key).is_some_and(|ended| is_open(&ended)) {
+            self.end_logged_out(key);
+        }
+    }
+}

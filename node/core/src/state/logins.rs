@@ -1,0 +1,105 @@
+//! Gives sessions their users, and carries their [marks](crate::logins::Mark) from one version to the next.
+
+use super::{Edition, apply_context::ApplyContext, bans::Ban, streams::told_as};
+use crate::{
+    command::{Outcome, Refusal},
+    ids::{Key, NEVER, Stamp},
+    logins::{Mark, is_mark, user_of},
+    session::{Fields, Life, Owner, Record},
+};
+
+impl ApplyContext<'_> {
+    /// `record` with the marks that follow from `known`, the record that it replaces, and within its lifetime.
+    pub(super) fn marked(&self, known: Option<&Record>, mut record: Record) -> Record {
+        if self.state.edition < Edition::Format14 {
+            return record;
+        }
+        let (rules, old) = (self.rules.logins, known.filter(|known| known.life == Life::Live));
+        let user = user_of(record.owner.as_deref());
+        let same_login = old.filter(|old| user.is_some() && user_of(old.owner.as_deref()) == user);
+
+        let is_limited = rules.lifetime_ms > 0 && (self.is_save || user.is_some());
+        let created = old.and_then(|old| Mark::Created.on(old)).or_else(|| {
+            let resumed = known.filter(|_| user.is_some() || !rules.reads_users);
+            is_limited
+                .then(|| resumed.and_then(|ended| self.start_of_expired(ended)).unwrap_or(record.incarnation.stamp))
+        });
+        let login = same_login.and_then(|old| Mark::Login.on(old)).or_else(|| {
+            (rules.records_logins && user.is_some()).then(|| same_login.map_or(self.stamp, |old| old.incarnation.stamp))
+        });
+        let named = same_login.and_then(|old| Mark::Named.on(old));
+        let ban =
+            known.and_then(|known| Ban::of(known, self.stamp)).filter(|(ban, _)| *ban == Ban::Logins && user.is_none());
+
+        Mark::Created.set(&mut record.owner, created);
+        Mark::Login.set(&mut record.owner, login);
+        Mark::Named.set(&mut record.owner, named);
+        Mark::AnonymousUntil.set(&mut record.owner, ban.map(|(_, until)| until));
+        if let Some(start) = rules.start_of(&record) {
+            record.absolute_deadline = record.absolute_deadline.min(start.saturating_add(rules.lifetime_ms));
+            if record.idle_deadline != NEVER {
+                record.idle_deadline = record.idle_deadline.min(record.absolute_deadline);
+            }
+        }
+        record
+    }
+
+    /// When a session was created that has reached its idle deadline. A save that spans that deadline must not restart its lifetime.
+    fn start_of_expired(&self, ended: &Record) -> Option<Stamp> {
+        let lifetime_ms = self.rules.logins.lifetime_ms;
+        let start = ended.absolute_deadline.checked_sub(lifetime_ms)?;
+        // Otherwise the deadline may be the one that counts from the last write.
+        let is_from_creation = start <= ended.incarnation.stamp && lifetime_ms <= self.rules.absolute_ms;
+        (ended.is_expiry() && is_from_creation).then_some(start)
+    }
+
+    /// The owner after a save that replaces the whole value. A named user stays, unless the value has another one.
+    pub(super) fn owner_after_save(&self, old: Option<&Record>, found: Option<Box<Owner>>) -> Option<Box<Owner>> {
+        let named = old.and_then(|old| old.owner.as_ref()).filter(|owner| {
+            self.state.edition >= Edition::Format14
+                && Mark::Named.of(owner).is_some()
+                && user_of(found.as_deref()).is_none_or(|user| *user == *owner.user)
+        });
+        let Some(mut owner) = named.cloned() else { return found };
+        owner.labels.extend(found.into_iter().flat_map(|found| found.labels));
+        Some(owner)
+    }
+
+    /// The owner of `old` with another user, if one is given, and these labels. An empty value removes its label.
+    pub(super) fn changed_owner(
+        &self,
+        key: &Key,
+        old: Option<&Record>,
+        user: Option<Box<[u8]>>,
+        labels: &Fields,
+    ) -> Result<Box<Owner>, Refusal> {
+        let mut owner = old.and_then(|old| old.owner.clone()).unwrap_or_default();
+        if let Some(user) = user.filter(|user| *user != owner.user) {
+            (owner.revocation_epoch, owner.user) = (self.state.login_epoch(key.namespace(), &user), user);
+        }
+        for (name, value) in labels.iter().filter(|(name, _)| !is_mark(name)) {
+            if value.is_empty() {
+                owner.labels.remove(name);
+            } else {
+                owner.labels.insert(name.into(), value.into());
+            }
+        }
+        if old.is_some_and(|old| self.is_banned(key, old, Some(&owner))) { Err(Refusal::Destroyed) } else { Ok(owner) }
+    }
+
+    pub(super) fn name_user(&mut self, key: &Key, user: Box<[u8]>, labels: &Fields) -> Result<Outcome, Refusal> {
+        let Some(old) = self.live(key) else { return Ok(Outcome::Count(0)) };
+        // Other regions are sent the whole record.
+        Self::fields(&old)?;
+        let named = (!user.is_empty()).then_some(self.stamp);
+        let mut owner = self.changed_owner(key, Some(&old), Some(user), labels)?;
+        owner.labels.retain(|name, _| labels.get(name).is_some());
+        let version = self.next_version(key, old.home, old.version);
+        self.rules.logins.records_logins = true;
+        let record = Record { version, written: self.stamp, owner: Some(owner), ..Record::clone(&old) };
+        let mut record = self.marked(Some(&old), record);
+        Mark::Named.set(&mut record.owner, named);
+        self.place(key, record, told_as(&old));
+        Ok(Outcome::Count(1))
+    }
+}

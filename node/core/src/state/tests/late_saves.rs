@@ -1,0 +1,173 @@
+//! Lifetimes from creation, named users, and which saves may follow the end of a session.
+
+use super::{T, apply, bytes, restored};
+use crate::{
+    Command, Condition, Expiry, Fields, Op, Outcome, Owner, Projection, Refusal, RegionId, State, View,
+    command::ExpireCondition,
+    logins::{login_time, user_of},
+    merge::merge,
+    policy::{AfterDestroy, FieldsFormat, LoginLimits, Policy},
+    samples::key,
+    state::{Revocation, UserRevocation},
+};
+
+const MINUTE: u64 = 60_000;
+const IDLE: Expiry = Expiry::After { ms: 10 * MINUTE };
+
+/// A shard whose sessions are idle after 10 minutes and end after 25. Times are minutes.
+struct Shop {
+    state: State,
+    policy: Policy,
+}
+
+impl Shop {
+    fn new() -> Self {
+        let policy = Policy {
+            fields: FieldsFormat::Auto,
+            user_path: "user".to_owned(),
+            after_destroy: AfterDestroy::Anonymous,
+            login_limits: LoginLimits { lifetime_ms: 25 * MINUTE, sessions_per_user: 0 },
+            ..Policy::default()
+        };
+        Self { state: State::new(RegionId(0), 1), policy }
+    }
+
+    /// Restarts from a snapshot and logs due expiries first, with the default rules as a leader does.
+    fn run(&mut self, minute: u64, id: &str, op: Op) -> Outcome {
+        let now = T + minute * MINUTE;
+        self.state = restored(&self.state);
+        for (key, record) in self.state.due(now, usize::MAX) {
+            apply(&mut self.state, now, Command::internal(key, Op::Expire { version: record.version, deadline: now }));
+        }
+        apply(&mut self.state, now, Command::new(key(id), self.policy.rules(false), op))
+    }
+
+    fn save_if(&mut self, minute: u64, id: &str, user: &str, condition: Condition) -> bool {
+        let revocation_epoch = self.state.login_epoch(key(id).namespace(), user.as_bytes());
+        let owner = Some(Box::new(Owner { user: bytes(user), revocation_epoch, ..Owner::default() }));
+        self.run(minute, id, Op::Set { value: bytes("1"), expiry: IDLE, condition, get: false, owner }) == Outcome::Done
+    }
+
+    fn save(&mut self, minute: u64, id: &str, user: &str) -> bool {
+        self.save_if(minute, id, user, Condition::Always)
+    }
+
+    fn read(&mut self, minute: u64, id: &str) -> Option<Box<View>> {
+        let Outcome::Record(view) = self.run(minute, id, Op::Read { projection: Projection::Whole }) else { panic!() };
+        view
+    }
+
+    /// As a region learns of it that was unreachable: without the namespace's rules.
+    fn revoke(&mut self, minute: u64, user: &str) {
+        self.read(minute, "any");
+        let now = T + minute * MINUTE;
+        let until = now + Revocation::remembered_ms(&self.policy.rules(true));
+        let revocation = Revocation::default().revoked_by(RegionId(1), until);
+        let known = vec![UserRevocation { namespace: key("any").namespace(), user: bytes(user), revocation }];
+        apply(&mut self.state, now, Command::internal(key("any"), Op::LearnRevocations { known, count_max: 9 }));
+    }
+}
+
+#[test]
+fn saves_renames_and_restores_do_not_restart_the_lifetime() {
+    let mut shop = Shop::new();
+    assert!(shop.save(0, "a", "ann") && shop.save(5, "a", "ann"));
+    shop.run(9, "a", Op::Rename { to: key("b"), replace: false });
+    let view = shop.read(10, "b").expect("renamed");
+    let mut shop = Shop::new();
+    shop.run(11, "b", Op::CopyIn { view, replace: false });
+    assert!(shop.save(14, "b", "ann"));
+    shop.run(20, "b", Op::SetExpiry { expiry: Expiry::Never, condition: ExpireCondition::Always });
+    assert_eq!(shop.read(24, "b").expect("live").login_time(), T);
+    assert!(shop.read(25, "b").is_none() && !shop.save(26, "b", "ann"));
+}
+
+#[test]
+fn a_new_lifetime_ends_older_sessions_at_their_next_write() {
+    let mut shop = Shop::new();
+    let limits = std::mem::take(&mut shop.policy.login_limits);
+    assert!([0, 9, 18, 27].into_iter().all(|minute| shop.save(minute, "a", "ann")));
+    shop.policy.login_limits = limits;
+    shop.run(28, "a", Op::SetExpiry { expiry: IDLE, condition: ExpireCondition::Always });
+    assert!(shop.read(28, "a").is_none() && !shop.save(29, "a", "ann"));
+}
+
+#[test]
+fn without_known_users_the_lifetime_bans_saves_but_not_locks_or_counters() {
+    let mut shop = Shop::new();
+    shop.policy.fields = FieldsFormat::Opaque;
+    shop.run(0, "count", Op::Increment { by: 1 });
+    assert!([0, 9, 18].into_iter().all(|minute| shop.save(minute, "a", "")));
+    assert!(!shop.save(26, "a", ""));
+    assert_eq!(shop.run(26, "count", Op::Increment { by: 1 }), Outcome::Count(2));
+    for _ in 0..2 {
+        assert!(shop.save_if(26, "a", "", Condition::IfAbsent));
+        shop.run(26, "a", Op::Destroy);
+    }
+}
+
+#[test]
+fn an_ended_login_leaves_its_id_anonymous_for_an_hour() {
+    let ends: [fn(&mut Shop); 2] = [|shop| drop(shop.run(1, "a", Op::Destroy)), |shop| shop.revoke(1, "ann")];
+    for end in ends {
+        let mut shop = Shop::new();
+        shop.save(0, "a", "ann");
+        end(&mut shop);
+        assert!(!shop.save(30, "a", "ann") && shop.save(30, "new", "ann"));
+        assert!(shop.save(31, "a", "") && !shop.save(32, "a", "ann"), "the login form has a session");
+        shop.run(33, "a", Op::Destroy);
+        assert!(!shop.save(34, "a", "ann") && shop.save(94, "a", "ann"));
+    }
+}
+
+#[test]
+fn a_ban_survives_the_merge_with_an_unreplicated_save() {
+    let (mut here, mut lost) = (Shop::new(), Shop::new());
+    assert!(here.save(0, "a", "ann") && (0..4).all(|minute| lost.save(minute, "a", "ann")));
+    here.run(1, "a", Op::Destroy);
+    let [ended, saved] = [&here, &lost].map(|shop| shop.state.record(&key("a")).expect("a record"));
+    here.state = State::restore(here.state.meta(), [(key("a"), merge(&saved, &ended))]);
+    assert!(!here.save(5, "a", "ann"));
+    assert!(here.save_if(5, "a", "", Condition::Restart) && here.save(5, "a", "ann"), "a deliberate new login");
+}
+
+#[test]
+fn a_save_across_the_idle_deadline_is_kept_unless_the_user_logged_out() {
+    for condition in [Condition::Always, Condition::IfExpired { idle_ms: 3 * MINUTE }] {
+        let mut shop = Shop::new();
+        assert!(["ann", "bob", "cy"].into_iter().all(|user| shop.save(0, user, user)));
+        shop.revoke(11, "bob");
+        shop.run(11, "cy", Op::Destroy);
+        assert!(!shop.save_if(12, "ann", "ann", Condition::IfExpired { idle_ms: 13 * MINUTE }), "read before a save");
+        assert_eq!(["ann", "bob", "cy"].map(|user| shop.save_if(12, user, user, condition)), [true, false, false]);
+        assert_eq!(shop.read(12, "ann").expect("resumed").absolute_deadline, T + 25 * MINUTE);
+    }
+}
+
+#[test]
+fn a_named_user_survives_saves_and_renames() {
+    let (mut shop, name) = (Shop::new(), Op::NameUser { user: bytes("ann"), labels: Fields::new() });
+    assert_eq!(shop.run(0, "a", name.clone()), Outcome::Count(0));
+    shop.save(0, "a", "");
+    shop.run(1, "a", name);
+    shop.run(2, "a", Op::Rename { to: key("b"), replace: false });
+    shop.save(3, "b", "");
+    let View { owner, incarnation, .. } = *shop.read(3, "b").expect("live");
+    assert_eq!((user_of(owner.as_deref()), login_time(owner.as_deref(), incarnation)), (Some(&b"ann"[..]), T + MINUTE));
+    shop.revoke(4, "ann");
+    assert!(!shop.save(5, "a", "") && !shop.save(5, "b", ""));
+}
+
+#[test]
+fn a_revoked_hash_does_not_get_its_user_back() {
+    let (mut shop, fields) = (Shop::new(), Fields::from_slices(vec![(b"field", b"ann")]));
+    let login =
+        Op::HashSetOwned { fields: fields.clone(), only_new: false, user: Some(bytes("ann")), labels: Fields::new() };
+    shop.run(0, "a", login.clone());
+    shop.revoke(1, "ann");
+    assert_eq!(shop.run(2, "a", login.clone()), Outcome::Refused(Refusal::Destroyed));
+    assert_eq!(shop.run(2, "a", Op::HashSet { fields, only_new: false }), Outcome::Count(1));
+    assert_eq!(shop.run(2, "a", login.clone()), Outcome::Refused(Refusal::Destroyed));
+    shop.run(2, "b", login);
+    assert!(shop.read(2, "b").is_some(), "a later login has the new epoch");
+}

@@ -1,0 +1,100 @@
+//! A user's sessions: finding, listing, limiting and ending them. `deploy/examples/tests` does the same through real frameworks.
+
+use sojourn_client::{Client, MemoryStore, NewSession, SessionId};
+use sojourn_test_kit::{
+    cluster::{Cluster, eu, na},
+    until, until_found,
+};
+
+/// The Redis port of the third region.
+const APAC: u16 = 201;
+
+fn save(id: &str, user: u32) -> String {
+    format!("SET {id} device|i:1;user_id|i:{user}; EX 3600")
+}
+
+#[track_caller]
+fn expect(cluster: &Cluster, port: u16, replies: &[(&str, &str)]) {
+    for (command, reply) in replies {
+        assert_eq!(cluster.served_at(port, command), *reply, "{command}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn users_are_found_in_values_in_hashes_and_by_name() {
+    let cluster = &crate::spec("na", 1).dev();
+    expect(cluster, na(0), &[(&save("early", 7), "+OK"), ("HSET early-hash user_id 7", ":1")]);
+    let flags = "namespace set default --framework php --label-paths device=device --max-lifetime 10m --compress true";
+    cluster.run(&Vec::from_iter(flags.split(' '))).reports(0, &["--fields auto --user-path user_id"]);
+    until("older sessions are indexed", || cluster.served_at(na(0), "SOJOURN.SESSIONS 7") == "*2");
+    let ciphertext = format!("SET secret {}", "x".repeat(5_000));
+    expect(
+        cluster,
+        na(0),
+        &[
+            ("HSET hash user_id 7 cart 1", ":2"),
+            ("SOJOURN.SESSIONS 7", "*3"),
+            ("HDEL hash user_id", ":1"),
+            ("SOJOURN.SETUSER secret 7", ":0"),
+            (&ciphertext, "+OK"),
+            ("SOJOURN.SETUSER secret 7 device phone", ":1"),
+            (&ciphertext, "+OK"),
+            ("RENAME secret renamed", "+OK"),
+        ],
+    );
+    cluster.run(&["namespace", "show", "default"]).prints(0, &["known user: 3 of 4"]);
+
+    let client = Client::connect(vec![cluster.at(0)]).await.expect("connected");
+    let newest = async || {
+        client.user_sessions("7").await.expect("listed").into_iter().find(|it| !it.labels.is_empty()).expect("one")
+    };
+    let (before, backup) = (newest().await, cluster.data_dir.join("backup").display().to_string());
+    assert_eq!((&before.handle, &*before.region, before.labels.len()), (&SessionId::new("renamed").handle(), "na", 1));
+    cluster.done(&["backup", &backup]);
+    expect(cluster, na(0), &[("DEL renamed", ":1"), ("SET renamed late", "$-1")]);
+    cluster.done(&["restore", &backup, "--undelete", "--accept-revived"]);
+    expect(cluster, na(0), &[("SET renamed again EX 3600", "+OK")]);
+    assert_eq!(newest().await.created_at_ms, before.created_at_ms);
+    let ends_at: u64 = cluster.served_at(na(0), "PEXPIRETIME renamed")[1..].parse().expect("a time");
+    assert!(ends_at <= before.created_at_ms + 600_000, "the lifetime has restarted");
+    expect(cluster, na(0), &[("SOJOURN.REVOKE 7", ":3"), (&save("early", 7), "$-1"), (&save("next", 7), "+OK")]);
+
+    for client in [client, MemoryStore::new().client()] {
+        let mut ids = Vec::new();
+        for _ in 0..4 {
+            ids.push(client.create(NewSession::new().user("ann")).await.expect("created").id);
+        }
+        assert_eq!(client.end_user_session("bob", &ids[0].handle()).await, Ok(false));
+        assert_eq!(client.end_user_session("ann", &ids[0].handle()).await, Ok(true));
+        assert_eq!(client.end_other_sessions("ann", &ids[1]).await, Ok(2));
+        let left = client.user_sessions("ann").await.expect("listed");
+        assert_eq!(Vec::from_iter(left.into_iter().map(|session| session.handle)), [ids[1].handle()]);
+    }
+}
+
+#[test]
+fn limits_and_logouts_reach_other_regions_and_areas() {
+    let cluster = &crate::spec("na,eu,apac", 1).dev();
+    cluster.done(&["region", "areas", "set", "west=na,eu", "east=apac"]);
+    cluster.set_default(&[
+        ("fields", "auto"),
+        ("user_path", "user_id"),
+        ("stay", "area"),
+        ("max_sessions_per_user", "3"),
+    ]);
+    for (id, port) in [("a", APAC), ("b", eu(0)), ("c", APAC), ("d", na(0))] {
+        expect(cluster, port, &[(&save(id, 7), "+OK")]);
+    }
+    until("the oldest has ended", || cluster.served_at(APAC, "EXISTS a") == ":0");
+    for port in [na(0), eu(0), APAC] {
+        until_found("the regions agree", || cluster.served_at(port, "SOJOURN.SESSIONS 7"), |listed| listed == "*3");
+    }
+    assert!(cluster.served_at(na(0), "SOJOURN.LOGOUT 7 EXCEPT d").starts_with(':'));
+    for port in [na(0), eu(0), APAC] {
+        ["a", "b", "c"].into_iter().for_each(|id| expect(cluster, port, &[(&save(id, 7), "$-1")]));
+        expect(cluster, port, &[("EXISTS a b c", ":0"), ("EXISTS d", ":1")]);
+    }
+    // The browser comes back in another area, and gets a session for the login form.
+    expect(cluster, eu(0), &[("SET c token|i:1; EX 3600", "+OK")]);
+    expect(cluster, APAC, &[(&save("c", 7), "$-1")]);
+}
