@@ -2,6 +2,7 @@
 
 use crate::{
     ids::{RegionId, Stamp},
+    logins::LoginRules,
     minted_ids::{self, Minted},
     policy::TOMBSTONE_MS_MIN,
 };
@@ -32,6 +33,8 @@ pub struct Rules {
     pub bypasses_migration: bool,
     /// When the request arrived, if an outage has delayed it. It does not create a session again that was deleted since.
     pub delayed_since: Option<Stamp>,
+    /// The lifetime of sessions, and what is recorded of logins and logouts.
+    pub logins: LoginRules,
 }
 
 /// How a command treats the sessions whose ids Sojourn minted, whichever of its keys they are.
@@ -67,6 +70,7 @@ impl Rules {
             absolute_moves: true,
             refuse_after_destroy: true,
             tombstone_ms: absolute_ms.max(TOMBSTONE_MS_MIN),
+            logins: LoginRules { lifetime_ms: 0, ..self.logins },
             ..*self
         }
     }

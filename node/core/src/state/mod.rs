@@ -7,6 +7,7 @@
 //! `cold_fields` decides which fields stay in memory.
 
 mod apply_context;
+mod bans;
 mod buckets;
 mod bulk;
 mod catch_up;
@@ -28,6 +29,7 @@ mod legacy;
 mod lifetimes;
 mod listings;
 mod lists;
+mod logins;
 mod migration;
 mod number;
 mod outbox;
@@ -295,7 +297,7 @@ impl State {
         }
         let rules = self.rules_after_delay(rules, &key, &op);
         let rules = if self.plants.has(Bug::OtherWaysRevive) { rules_that_revive(rules, &op) } else { rules };
-        let mut context = ApplyContext { state: self, stamp, command_rules: rules, rules, effects };
+        let mut context = ApplyContext { state: self, stamp, command_rules: rules, rules, is_save: false, effects };
         if let Some(deadline) = touched {
             context.extend(&key, None, deadline);
         }
