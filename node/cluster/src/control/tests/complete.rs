@@ -4,6 +4,7 @@ use super::*;
 use crate::{node::connector::WorldConnector, replication::StreamBounds};
 use sojourn_consensus::peers::simulated::Weather;
 use sojourn_core::{control::Region, lease::LEASE_MS_DEFAULT};
+use sojourn_storage::log::{Log, LogOptions};
 
 pub(super) const fn seconds(count: u64) -> Duration {
     Duration::from_secs(count)
@@ -36,7 +37,10 @@ impl World {
             self.wan.attach(NodeId(number), Some(within.receiver()));
             let mut options = NodeOptions { has_neighbours: true, ..options_of(number) };
             options.founders.truncate(size);
-            let node = RegionNode::start(env.clone(), open_log(&env).await, within, options).await.expect("a node");
+            // A stream's largest batch has to fit into a segment.
+            let log = LogOptions { segment_bytes: 1 << 20, log_bytes_max: 16 << 20, ..LogOptions::new("/data/log") };
+            let log = Log::open(&env, log, Arc::new(|_| {})).await.expect("a log");
+            let node = RegionNode::start(env.clone(), log, within, options).await.expect("a node");
             let others = self.regions.iter().filter(|other| **other != region);
             let neighbours = others.map(|other| (RegionId(*other), neighbour(*other))).collect();
             let link = self.wan.node(abroad(number));

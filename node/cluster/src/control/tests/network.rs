@@ -54,7 +54,8 @@ async fn a_backlog_drains_at_the_rate_of_its_link_and_logouts_overtake_it() {
     let world = with_backlog(71).await;
     let last = BACKLOG.end - 1;
     assert_eq!(world.write_in_na(last, Op::Destroy).await, Outcome::Count(1));
-    for _look in 0..230 {
+    // Enough at 70 % of that rate.
+    for _look in 0..270 {
         assert!(!world.is_live(11, last), "the stream has revived it");
         sleep(Duration::from_millis(100)).await;
     }
