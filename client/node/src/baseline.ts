@@ -8,6 +8,8 @@ export interface Baseline {
   seen?: string;
   /** The key's last known value. Absent until the key is known to exist. */
   stored?: string;
+  /** When `stored` was read or written, by `performance.now()`. */
+  storedAt?: number;
   /** Whether its last save had a conflict. Fastify saves again after an error, which must not force the refused change through. */
   hasConflict?: boolean;
 }

@@ -21,6 +21,11 @@ export function isObject(value: unknown): value is Fields {
   return typeof value === "object" && value !== null;
 }
 
+/** The member at a path, whose steps are names. */
+export function memberAt(value: unknown, steps: string[]): unknown {
+  return steps.reduce((member, step) => (isObject(member) ? member[step] : undefined), value);
+}
+
 /** Converts between sessions and values in the format of connect-redis. */
 export class Codec {
   constructor(private readonly serializer: Serializer) {}

@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from "node:util";
-import { type Fields, isObject } from "./codec.js";
+import { type Fields, isObject, memberAt } from "./codec.js";
 
 /** express-session derives `originalMaxAge` from the clock at each renewal, so it drifts. */
 const MAX_AGE_DRIFT_MS = 1000;
@@ -14,7 +14,7 @@ export interface Merged {
 }
 
 /** Applies the top-level changes from `base` to `ours` to `theirs`. */
-export function merge(base: Fields, ours: Fields, theirs: Fields, resolve: Resolver = () => "ours"): Merged {
+export function merge(base: Fields, ours: Fields, theirs: Fields, resolve: Resolver): Merged {
   const before = new Map(Object.entries(base));
   const after = new Map(Object.entries(ours));
   const merged = new Map(Object.entries(theirs));
@@ -29,6 +29,15 @@ export function merge(base: Fields, ours: Fields, theirs: Fields, resolve: Resol
     else merged.delete(name);
   }
   return { fields: Object.fromEntries(merged), conflicts };
+}
+
+/** The resolver of a prompt save. It wins, except that it counts as earlier than a save that has removed the user. */
+export function promptResolver(userPath: string): Resolver {
+  const paths = (userPath ? [userPath] : ["user", "passport.user"]).map((path) => path.split("."));
+  return (name, base, _ours, theirs) => {
+    const isRemoved = ([first, ...rest]: string[]): boolean => first === name && !isEmpty(memberAt(base, rest)) && isEmpty(memberAt(theirs, rest));
+    return paths.some(isRemoved) ? "theirs" : "ours";
+  };
 }
 
 /**

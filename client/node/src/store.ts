@@ -1,12 +1,14 @@
 import { type SessionData, Store } from "express-session";
 import { attach, baselineOf, bind } from "./baseline.js";
 import { Cluster } from "./cluster.js";
-import { Codec } from "./codec.js";
+import { Codec, isObject } from "./codec.js";
+import { EndedSessions } from "./ended.js";
 import { SojournError } from "./errors.js";
+import { promptResolver } from "./merge.js";
 import { type Callback, Operations } from "./operations.js";
 import { type Settings, settingsOf, type SojournStoreOptions } from "./options.js";
-import { Users } from "./users.js";
-import { Writer } from "./writer.js";
+import { type Device, Users } from "./users.js";
+import { isBlankSuccessor, Writer } from "./writer.js";
 
 type Request = Parameters<Store["regenerate"]>[0];
 type Listed = SessionData & { id: string };
@@ -19,6 +21,7 @@ export class SojournStore extends Store {
   readonly #settings: Settings;
   readonly #cluster: Cluster;
   readonly #codec: Codec;
+  readonly #ended: EndedSessions;
   readonly #operations: Operations;
   readonly #users: Users;
   readonly #writer: Writer;
@@ -31,7 +34,8 @@ export class SojournStore extends Store {
     this.#codec = new Codec(this.#settings.serializer);
     this.#operations = new Operations(this.#settings.maxPending);
     this.#users = new Users(this.#cluster, this.#codec, this.#settings.userPath);
-    this.#writer = new Writer(this.#cluster, this.#codec);
+    this.#ended = new EndedSessions(this.#cluster);
+    this.#writer = new Writer(this.#cluster, this.#codec, this.#ended, promptResolver(this.#settings.userPath));
   }
 
   /** Waits until a node answers. Optional: it reveals a wrong address or password at startup. */
@@ -49,11 +53,12 @@ export class SojournStore extends Store {
   get(id: string, callback?: Callback<any>): Promise<SessionData | null> {
     return this.#operations.run<SessionData | null>(callback, async () => {
       const text = await this.#sendInOrder<string | null>("GET", id);
+      if (text) this.#ended.noteLoaded(this.#key(id));
       return text ? this.#load(id, text) : null;
     });
   }
 
-  /** Saves what has changed since the session was loaded, unless it has ended. Any other object creates or replaces the session. */
+  /** Saves what has changed since the session was loaded, unless it was ended. Any other object creates or replaces the session. */
   set(id: string, session: object, callback?: Callback<void>): Promise<void> {
     return this.#operations.run(callback, async () => {
       const ttl = this.#ttl(session);
@@ -64,7 +69,14 @@ export class SojournStore extends Store {
   /** The conditional save of `@fastify/session` 11.2. */
   compareAndSet(id: string, generation: string, session: object, callback?: Callback<void>): Promise<void> {
     return this.#operations.run(callback, async () => {
-      if (await this.#save(id, session, Math.max(this.#ttl(session), 1), generation)) return;
+      const ttl = Math.max(this.#ttl(session), 1);
+      if (await this.#save(id, session, ttl, generation)) return;
+      // `regenerate` keeps the key here. Like a new id in Express, it must work after the old session has ended.
+      const key = this.#key(id);
+      if (isBlankSuccessor({ ...session }, id, generation) && (await this.#ended.restart(key, this.#cluster.deadline()))) {
+        bind(session, { key, stored: "" });
+        if (await this.#save(id, session, ttl)) return;
+      }
       throw new SojournError("ENOENT", "the session was not saved, because it has ended or was regenerated");
     });
   }
@@ -91,7 +103,7 @@ export class SojournStore extends Store {
   }
 
   override all(callback?: Callback<Listed[]>): Promise<Listed[]> {
-    return this.#operations.run(callback, () => this.#list(() => true));
+    return this.#operations.run(callback, () => this.#list(this.#scan(), () => true));
   }
 
   /** Deletes the sessions under the store's prefix. */
@@ -101,14 +113,33 @@ export class SojournStore extends Store {
     });
   }
 
-  /** The sessions of a user. This reads all sessions. */
+  /** The sessions of a user, with their contents. If the namespace has no index of users, this reads all sessions. */
   sessionsOf(user: string | number, callback?: Callback<Listed[]>): Promise<Listed[]> {
-    return this.#operations.run(callback, () => this.#list(this.#users.matcher(user)));
+    return this.#operations.run(callback, async () => {
+      const { prefix } = this.#settings;
+      const ids = (await this.#users.keys(user))?.filter((key) => key.startsWith(prefix)).map((key) => key.slice(prefix.length));
+      return this.#list(ids ? pagesOf(ids, this.#settings.scanCount) : this.#scan(), this.#users.matcher(user));
+    });
+  }
+
+  /** Describes a user's sessions for a "Your devices" page, newest first. `current` is `request.session`, or its id. */
+  devices(user: string | number, current?: object | string, callback?: Callback<Device[]>): Promise<Device[]> {
+    return this.#operations.run(callback, () => this.#users.devices(user, current ? this.#key(idOf(current)) : ""));
+  }
+
+  /** Ends the session with this handle, if it is the user's. Returns whether the last attempt has deleted it. */
+  logOutDevice(user: string | number, handle: string, callback?: Callback<boolean>): Promise<boolean> {
+    return this.#operations.run<boolean>(callback, async () => (await this.#users.logOut(user, "HANDLE", String(handle))) > 0);
+  }
+
+  /** Ends a user's sessions in all regions, except `current`. Returns how many the last attempt has deleted. */
+  logOutOthers(user: string | number, current: object | string, callback?: Callback<number>): Promise<number> {
+    return this.#operations.run(callback, () => this.#users.logOut(user, "EXCEPT", this.#key(idOf(current))));
   }
 
   /** Ends a user's sessions in all regions. Returns how many the last attempt has deleted. */
   revoke(user: string | number, callback?: Callback<number>): Promise<number> {
-    return this.#operations.run(callback, () => this.#users.revoke(user, this.#cluster.deadline()));
+    return this.#operations.run(callback, () => this.#users.revoke(user));
   }
 
   override createSession(request: Request, data: SessionData): ReturnType<Store["createSession"]> {
@@ -149,12 +180,14 @@ export class SojournStore extends Store {
   }
 
   async #delete(id: string): Promise<void> {
-    await this.#operations.trackWrite(id, this.#sendInOrder("DEL", id));
+    const deadline = this.#cluster.deadline();
+    const deleted = this.#sendInOrder("DEL", id).then((count) => count || this.#ended.preventResume(this.#key(id), deadline));
+    await this.#operations.trackWrite(id, deleted);
   }
 
   async #load(id: string, value: string): Promise<SessionData> {
     const { fields, text } = await this.#codec.decode(value);
-    attach(fields, { key: this.#key(id), seen: text, stored: text });
+    attach(fields, { key: this.#key(id), seen: text, stored: text, storedAt: performance.now() });
     return fields as unknown as SessionData;
   }
 
@@ -191,9 +224,9 @@ export class SojournStore extends Store {
     return pages.flat();
   }
 
-  async #list(matches: (session: object) => boolean): Promise<Listed[]> {
+  async #list(pages: AsyncIterable<string[]> | string[][], matches: (session: object) => boolean): Promise<Listed[]> {
     const found: Listed[] = [];
-    for await (const ids of this.#scan()) {
+    for await (const ids of pages) {
       const texts = await this.#cluster.send<(string | null)[]>(["MGET", ...ids.map((id) => this.#key(id))]);
       for (const [index, id] of ids.entries()) {
         const text = texts[index];
@@ -203,6 +236,18 @@ export class SojournStore extends Store {
     }
     return found;
   }
+}
+
+function pagesOf(ids: string[], size: number): string[][] {
+  return Array.from({ length: Math.ceil(ids.length / size) }, (_, page) => ids.slice(page * size, (page + 1) * size));
+}
+
+/** The id under which a session is stored. In @fastify/session 11.2, `sessionId` differs from it after a login. */
+function idOf(session: object | string): string {
+  const names = ["sessionStoreId", isObject(session) && "encryptedSessionId" in session ? "sessionId" : "id"];
+  const id: unknown = isObject(session) ? names.map((name) => session[name]).find(Boolean) : session;
+  if (typeof id !== "string" || !id) throw new TypeError("pass the current session as request.session, or its id");
+  return id;
 }
 
 /** Whether this is the object that Express or Fastify made for this id, rather than data from the application. */

@@ -1,9 +1,35 @@
 import { randomUUID } from "node:crypto";
 import type { Cluster } from "./cluster.js";
-import { type Codec, isObject } from "./codec.js";
-import { SojournError } from "./errors.js";
+import { type Codec, memberAt } from "./codec.js";
+import { isUnsupported, SojournError } from "./errors.js";
 
-/** Finds the user of a session, and logs users out. */
+/** One of a user's sessions, without its id or contents. */
+export interface Device {
+  /** Names it in `logOutDevice`. It grants no access, so it is safe in a page. */
+  handle: string;
+  /** Whether it is the session that was passed to `devices`. */
+  current: boolean;
+  createdAt: Date;
+  /** The last use that the application's region knows of. */
+  lastUsedAt: Date;
+  /** Its home region. */
+  region: string;
+  /** The values at the namespace's `label_paths`. */
+  labels: Record<string, string>;
+}
+
+/** An entry in the reply of `SOJOURN.SESSIONS`. */
+interface Entry {
+  handle: string;
+  current: number;
+  created: number;
+  last_used: number;
+  region: string;
+  labels: string[];
+  key: string;
+}
+
+/** Finds the sessions of a user, and ends them. */
 export class Users {
   #isVerified = false;
 
@@ -17,19 +43,54 @@ export class Users {
   matcher(user: string | number): (session: object) => boolean {
     const name = this.#validate(user);
     const steps = this.path.split(".");
-    return (session) => nameOf(steps.reduce<unknown>((value, step) => (isObject(value) ? value[step] : undefined), session)) === name;
+    return (session) => nameOf(memberAt(session, steps)) === name;
   }
 
-  async revoke(user: string | number, deadline: number): Promise<number> {
-    const count = await this.#send(this.#validate(user), deadline);
-    if (count === 0 && !this.#isVerified) await this.#verify(deadline);
-    this.#isVerified = true;
-    return count;
+  revoke(user: string | number): Promise<number> {
+    return this.#ask("SOJOURN.REVOKE", user);
   }
 
-  async #send(user: string, deadline: number): Promise<number> {
+  logOut(user: string | number, selection: "HANDLE" | "EXCEPT", name: string): Promise<number> {
+    return this.#ask("SOJOURN.LOGOUT", user, selection, name);
+  }
+
+  async devices(user: string | number, currentKey: string): Promise<Device[]> {
+    return (await this.#list(user, "CURRENT", currentKey)).map((entry) => ({
+      handle: entry.handle,
+      current: entry.current === 1,
+      createdAt: new Date(entry.created),
+      lastUsedAt: new Date(entry.last_used),
+      region: entry.region,
+      labels: fromPairs(entry.labels),
+    }));
+  }
+
+  /** The keys of a user's sessions, unless the server has no index of them. */
+  async keys(user: string | number): Promise<string[] | undefined> {
     try {
-      return await this.cluster.send<number>(["SOJOURN.REVOKE", user], deadline);
+      return (await this.#list(user, "WITHKEYS")).map(({ key }) => key);
+    } catch (error) {
+      // A user who may only read cannot verify the namespace.
+      if (isUnsupported(error) || (error instanceof SojournError && ["NO_USER_PATH", "NOPERM"].includes(error.code))) return undefined;
+      throw error;
+    }
+  }
+
+  async #list(user: string | number, ...options: string[]): Promise<Entry[]> {
+    return (await this.#ask<unknown[][]>("SOJOURN.SESSIONS", user, ...options)).map((entry) => fromPairs(entry) as unknown as Entry);
+  }
+
+  async #ask<Reply extends number | unknown[]>(name: string, user: string | number, ...rest: string[]): Promise<Reply> {
+    const deadline = this.cluster.deadline();
+    const reply = await this.#send<Reply>([name, this.#validate(user), ...rest], deadline);
+    if (!this.#isVerified && (Array.isArray(reply) ? reply.length : reply) === 0) await this.#verify(deadline);
+    this.#isVerified = true;
+    return reply;
+  }
+
+  async #send<Reply>(command: string[], deadline: number): Promise<Reply> {
+    try {
+      return await this.cluster.send<Reply>(command, deadline);
     } catch (error) {
       if (!(error instanceof SojournError) || !error.message.includes("cannot find its sessions' users")) throw error;
       throw new SojournError("NO_USER_PATH", error.message, { cause: error });
@@ -48,13 +109,18 @@ export class Users {
     const probe = `sojourn-session-probe:${randomUUID()}`;
     const session = this.path.split(".").reduceRight<unknown>((value, step) => ({ [step]: value }), probe) as object;
     await this.cluster.send(["SET", probe, this.codec.encode(session), "EX", "60"], deadline);
-    await this.#send(probe, deadline);
+    await this.#send(["SOJOURN.REVOKE", probe], deadline);
     if ((await this.cluster.send(["DEL", probe], deadline)) === 0) return;
     const fix = `sojourn namespace set NAME --fields json --user-path ${this.path}`;
-    throw new SojournError("NO_USER_PATH", `nothing was revoked, because the namespace does not find the user in sessions; run: ${fix}`);
+    throw new SojournError("NO_USER_PATH", `the namespace does not find the user in sessions; run: ${fix}`);
   }
 }
 
 function nameOf(user: unknown): string | undefined {
   return typeof user === "string" || typeof user === "number" ? String(user) : undefined;
+}
+
+/** RESP2 sends a map as a list of names and values. */
+function fromPairs<Value>(list: Value[]): Record<string, Value> {
+  return Object.fromEntries(list.flatMap((value, index) => (index % 2 ? [[String(list[index - 1]), value] as const] : [])));
 }

@@ -8,6 +8,7 @@ import { isDeepStrictEqual } from "node:util";
 import type { Baseline } from "./baseline.js";
 import type { Cluster } from "./cluster.js";
 import { type Codec, type Decoded, type Fields, isObject } from "./codec.js";
+import type { EndedSessions } from "./ended.js";
 import { SojournError } from "./errors.js";
 import { lateResolver, merge, type Resolver } from "./merge.js";
 import { WRITE_IDS_KEPT, WriteIds } from "./write-ids.js";
@@ -69,6 +70,8 @@ export class Writer {
   constructor(
     private readonly cluster: Cluster,
     private readonly codec: Codec,
+    private readonly ended: EndedSessions,
+    private readonly promptResolver: Resolver,
   ) {}
 
   /** Returns false if the session has ended. Throws if a change was not stored for any other reason. */
@@ -109,6 +112,7 @@ export class Writer {
     let current = await this.codec.decode(known);
     let digest = createHash("sha1").update(current.text).digest("hex");
     let retries = 0;
+    let resumable = saves[0].baseline.storedAt;
     let landed: Applied[] | undefined;
     for (;;) {
       // A write that has landed may still lack the copies that `ack` requires. Rewriting the current value waits for them.
@@ -119,10 +123,17 @@ export class Writer {
       const retriesBefore = retries;
       const command = ["EVAL", COMPARE_AND_SET, "1", key, digest, text, ...draft.expiry];
       const reply = await this.cluster.send<Reply>(command, deadline, () => retries++);
-      if (reply === 0) return [];
+      if (reply === 0) {
+        const [, seconds] = saves[0].expiry;
+        if (landed || resumable === undefined || !seconds) return [];
+        await this.ended.resume(key, current.text, seconds, resumable, deadline);
+        resumable = undefined;
+        continue;
+      }
       if (reply === 1) {
+        const written = { stored: text, storedAt: performance.now(), hasConflict: false };
         for (const { save, conflicts } of draft.applied) {
-          Object.assign(save.baseline, conflicts.length > 0 ? { hasConflict: true } : { seen: save.text, stored: text, hasConflict: false });
+          Object.assign(save.baseline, conflicts.length > 0 ? { hasConflict: true } : { seen: save.text, ...written });
         }
         return draft.applied;
       }
@@ -161,7 +172,7 @@ export class Writer {
       } else {
         const hasConflict = save.baseline.hasConflict || earlier.some((entry) => entry.conflicts.length > 0);
         const isLate = isRetried || hasConflict || performance.now() - save.startedAt > LATE_AFTER_MS;
-        const resolver = isLate ? await this.#lateResolver(save, current) : undefined;
+        const resolver = isLate ? await this.#lateResolver(save, current) : this.promptResolver;
         ({ fields: draft.fields, conflicts } = merge((await this.codec.decode(seen)).fields, ours, draft.fields, resolver));
       }
       // The lifetime goes with the cookie that it was computed from.
@@ -183,6 +194,11 @@ function hasLanded(writeId: string, expected: Decoded, found: Decoded): boolean 
   if (found.writeIds.includes(writeId)) return true;
   if (found.writeIds.some((id) => id === expected.writeIds[0])) return false;
   throw new SojournError("OUTCOME_UNKNOWN", "a save was interrupted, and the session has been rewritten since; reload it before saving again");
+}
+
+/** Whether @fastify/session has replaced `generation` by a session that keeps nothing of it. */
+export function isBlankSuccessor(fields: Fields, id: string, generation: string): boolean {
+  return generationOf(fields, id) !== generation && Object.keys(fields).every((name) => ["cookie", "__fastifySessionMetadata"].includes(name));
 }
 
 function generationOf(fields: Fields, id: string): unknown {

@@ -73,12 +73,12 @@ async function launch(offsets, argumentsFor, readyText) {
   throw new Error("no free ports");
 }
 
-export async function startCluster(regions, nodes) {
+export async function startCluster(regions, nodes, flags = []) {
   const firsts = Array.from({ length: nodes }, (_, node) => 10 * node);
   const inRegion = [99, ...firsts.flatMap((first) => [first, first + 1, first + 2, first + 3])];
   const { base, directory, stop } = await launch(
     regions.flatMap((_, region) => inRegion.map((offset) => 100 * region + offset)),
-    (base, directory) => ["dev", `--regions=${regions}`, `--nodes=${nodes}`, `--base-port=${base}`, `--data-dir=${directory}`],
+    (base, directory) => ["dev", `--regions=${regions}`, `--nodes=${nodes}`, `--base-port=${base}`, `--data-dir=${directory}`, ...flags],
     /Ctrl-C/,
   );
   return {

@@ -1,18 +1,21 @@
 import assert from "node:assert/strict";
 import { createRequire } from "node:module";
 import { after, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { RedisStore } from "connect-redis";
 import { SojournStore } from "sojourn-session";
 import { degradable } from "sojourn-session/degraded";
-import { create, openRedis, openStore, read, startCluster, update } from "./cluster.mjs";
+import { create, openRedis, openStore, read, startCluster, until, update } from "./cluster.mjs";
 import { call, FRAMEWORKS, startSite } from "./sites.mjs";
 
 const cluster = await startCluster(["na"], 1);
 after(cluster.stop);
 await cluster.admin("namespace create merging --db 1 --fields json --user-path passport.user --concurrent-saves merge --compress true");
+await cluster.admin("namespace create users --db 2 --framework express --user-path user --label-paths name=user");
 const [url] = cluster.urls();
 const merging = `${url}/1`;
+const users = `${url}/2`;
 
 test("require and import give the same exports", () => {
   const require = createRequire(import.meta.url);
@@ -160,4 +163,65 @@ test("concurrent saves merge, also with those that the server merges for connect
   const sessions = await Promise.all(Array.from({ length: 18 }, (_, n) => stores[n % 3].get(id)));
   await Promise.all(sessions.map((session, n) => stores[n % 3].set(id, { ...session, [n]: n })));
   assert.deepEqual(Object.values(await read(stores[0], id)), [...sessions.keys()]);
+});
+
+for (const framework of Object.keys(FRAMEWORKS)) {
+  test(`${framework}: devices are listed and ended, and a request logs in again after revoking its user`, async (t) => {
+    const [store, user] = [openStore(t, users, { userPath: "user" }), framework];
+    const site = await startSite(t, framework, store);
+    const [here, phone, tablet] = [await site.login(user), await site.login(user), await site.login(user)];
+    let devices;
+    await site.visit(phone, async ({ session }) => (devices = await store.devices(user, session)));
+    const { handle, labels, region } = devices.find(({ current }) => current);
+    assert.deepEqual([devices.length, labels, region], [3, { name: user }, "na"]);
+    assert.deepEqual([await store.logOutDevice("another", handle), await store.logOutDevice(user, handle)], [false, true]);
+    await site.visit(here, async ({ session }) => assert.equal(await store.logOutOthers(user, session), 1));
+    assert.deepEqual(await Promise.all([here, phone, tablet].map(site.view)), [{ user }, {}, {}]);
+    const { cookie } = await site.visit(here, async (request) => {
+      await store.revoke(user);
+      await call(request, "regenerate");
+      request.session.user = user;
+    });
+    assert.deepEqual([await site.view(here), await site.view(cookie)], [{}, { user }]);
+  });
+}
+
+test("sessionsOf reads only the user's sessions, or all if there is no index", async (t) => {
+  for (const [node, expected] of [[users, 1], [url, 3]]) {
+    const serializer = { stringify: JSON.stringify, parse: t.mock.fn(JSON.parse) };
+    const store = openStore(t, node, { userPath: "user", prefix: "of:", serializer });
+    const [id] = await Promise.all([1, 2, 3].map((user) => create(store, { user })));
+    serializer.parse.mock.resetCalls();
+    assert.deepEqual([(await store.sessionsOf(1)).map(({ id }) => id), serializer.parse.mock.callCount()], [[id], expected]);
+  }
+});
+
+test("a save across the idle deadline is kept, unless the user was logged out meanwhile", async (t) => {
+  const [store, redis] = [openStore(t, merging, { userPath: "passport.user" }), await openRedis(t, merging)];
+  const meanwhile = { idle: () => {}, destroyed: (id) => store.destroy(id), revoked: () => store.revoke("revoked") };
+  const saves = Object.entries(meanwhile).map(async ([user, act]) => {
+    let id, session;
+    // On a busy machine, a session can expire before it is loaded.
+    for (let ttlMs = 500; !session; ttlMs *= 2) {
+      id = await create(store, { passport: { user } });
+      await redis.pExpire(`sess:${id}`, ttlMs);
+      await sleep(50);
+      session = await store.get(id);
+    }
+    await until("the session to expire", async () => !(await redis.exists(`sess:${id}`)));
+    await act(id);
+    await store.set(id, { ...session, paid: true });
+    return read(store, id);
+  });
+  assert.deepEqual(await Promise.all(saves), [{ passport: { user: "idle" }, paid: true }, null, null]);
+});
+
+test("a concurrent save does not restore a user that was removed", async (t) => {
+  const store = openStore(t, url);
+  const id = await create(store, { user: { id: 7 } });
+  const session = await store.get(id);
+  await update(store, id, { user: null });
+  // A save that the machine delays reports the field that it did not store.
+  await store.set(id, { ...session, user: { id: 7, seen: 1 }, cart: 1 }).catch((error) => assert.equal(error.code, "CONFLICT"));
+  assert.deepEqual(await read(store, id), { user: null, cart: 1 });
 });
