@@ -59,11 +59,12 @@ const login = html`
   </form>
   <p class="quiet">Any name will do, there are no passwords here. <em>admin</em> sees all sessions.</p>`;
 
-const account = ({ user, isAdmin }) => html`
+const account = ({ hasDevices, user, isAdmin }) => html`
   <p>You are <strong>${user}</strong>.</p>
   <form method="post" class="line">
     <button formaction="/logout">Log out</button>
     <button formaction="/logout-everywhere">Log out everywhere</button>
+    ${hasDevices ? html`<a href="/devices">Your devices</a>` : ""}
     ${isAdmin ? html`<a href="/sessions">All sessions</a>` : ""}
   </form>`;
 
@@ -92,8 +93,32 @@ export const shop = (frame, { cart, isAdmin, note, user, views, waiting }) => pa
   </section>
   <section aria-labelledby="account">
     <h2 id="account">Account</h2>
-    ${user ? account({ isAdmin, user }) : login}
+    ${user ? account({ hasDevices: frame.store.hasDevices, isAdmin, user }) : login}
   </section>`);
+
+const time = (date) => html`<time datetime="${date.toISOString()}">${date.toISOString().slice(0, 16).replace("T", " ")}</time>`;
+
+const device = ({ createdAt, current, handle, labels: { browser = "Unknown browser" }, lastUsedAt, region }) => html`
+  <li>
+    <div>
+      <strong>${browser}</strong>
+      <p class="quiet">Logged in ${time(createdAt)}, last used ${time(lastUsedAt)} UTC, region ${region}</p>
+    </div>
+    ${current ? html`<span>This device</span>` : html`<button name="end" value="${handle}" aria-label="Log out: ${browser}">Log out</button>`}
+  </li>`;
+
+export const devices = (frame, listed) => page("Your devices", frame, html`
+  <h1>Your devices</h1>
+  <section aria-label="Devices">
+    <form method="post">
+      <ul class="rows users">${listed.map(device)}</ul>
+      <p class="line">
+        <button name="end" value="others">Log out the other devices</button>
+        <button name="end" value="all">Log out everywhere</button>
+      </p>
+    </form>
+  </section>
+  <p><a href="/">Shop</a></p>`);
 
 const visits = (count) => `${count} ${count === 1 ? "visit" : "visits"}`;
 

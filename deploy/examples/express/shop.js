@@ -124,6 +124,19 @@ export function shop(sessions, store) {
     back(request, response, { user: null });
   });
 
+  app.use("/devices", (request, response, next) => (store.hasDevices && request.session.user ? next() : response.redirect(303, "/")));
+
+  app.get("/devices", async (request, response) => {
+    response.send(pages.devices(frame(request), await store.sessions.devices(request.session.user, request.session)));
+  });
+
+  app.post("/devices", async ({ body, session }, response) => {
+    if (body?.end === "all") await store.sessions.revoke(session.user);
+    else if (body?.end === "others") await store.sessions.logOutOthers(session.user, session);
+    else await store.sessions.logOutDevice(session.user, body?.end);
+    response.redirect(303, "/devices");
+  });
+
   app.get("/sessions", async (request, response) => {
     if (request.session.user !== ADMIN) throw refusal(403, `Only ${ADMIN} sees all sessions.`);
     const all = (await store.list()).map((session) => {

@@ -59,6 +59,7 @@ class Redis extends Memory {
 class Sojourn extends Memory {
   name = "Sojourn";
   limits = "";
+  hasDevices = true;
 
   constructor(nodes = "redis://127.0.0.1:7401") {
     super();
