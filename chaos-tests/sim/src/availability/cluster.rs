@@ -69,6 +69,9 @@ impl Cluster {
     pub fn start(plan: &Plan, scenario: &Scenario, rng: &mut StdRng) -> Self {
         let (wan, consistency) = (SimulatedNetwork::with_window(WINDOW_FRAMES), scenario.consistency);
         let lease_ms = millis(if scenario.fault == Fault::ShorterLease { LONG_LEASE } else { scenario.lease });
+        // A batch has to fit into a segment of the simulation's small log.
+        let mut bounds = StreamBounds::default();
+        bounds.batch.bytes_max = 32 << 10;
         let neighbour = |region: usize| {
             let entrances = Node::all_in(region).map(|node| node.id().0.to_string()).collect();
             (RegionId(region as u16), Neighbour { name: REGIONS[region].to_owned(), entrances })
@@ -78,7 +81,7 @@ impl Cluster {
                 network: wan.clone(),
                 contacts: Contacts::start(),
                 neighbours: (0..REGIONS.len()).filter(|other| *other != region).map(neighbour).collect(),
-                bounds: StreamBounds::default(),
+                bounds,
                 mint_key: MintKey::new([7; 32]),
                 founding: ControlOptions {
                     failover: FailoverMode::Automatic,

@@ -117,7 +117,13 @@ fn of_second_fault(scenario: &Scenario, request: &Request, changes: LastChanges)
     let is_local = request.round_trips(scenario) == 0 && !request.may_use_replicas(scenario);
     match scenario.second_fault_at.filter(|at| *at <= request.ended) {
         Some(_) if request.node == victim => ANYTHING,
-        Some(at) if request.node.region == victim.region || !is_local => of_lost_node(scenario, request, at, changes),
+        Some(at) if request.node.region == victim.region || !is_local => {
+            let alone = of_lost_node(scenario, request, at, changes);
+            let meets_both = alone.round_trips > 0 && scenario.outage_before(request.ended).is_some();
+            // A new leader cannot recall key leases from a region that is unreachable, and waits them out.
+            let together = Allowance { round_trips: 0, wait: KEY_LEASES, error: has_given_way(request) };
+            if meets_both { alone.and(together) } else { alone }
+        }
         Some(_) | None => Allowance::default(),
     }
 }
@@ -269,6 +275,7 @@ mod tests {
             fault_at: seconds(10),
             heals: false,
             lasts: None,
+            hits_control_leader: false,
             far_region: None,
             lease: seconds(3),
             is_rehoming: false,

@@ -107,7 +107,8 @@ async fn begin(run: &Arc<Run>, until: Duration) {
 async fn congest(run: &Arc<Run>) {
     run.cluster.wan.set_bandwidth(Some(100_000));
     let region = run.scenario.victim.region;
-    let write = async |number| {
+    let write = async |number: u32| {
+        sleep(number * Duration::from_millis(30)).await;
         // Compression halves it.
         let value = String::from_iter((0..2_500).map(|_| format!("{:08x}", run.random(0..1 << 32))));
         Connection::new(run, region)

@@ -93,7 +93,7 @@ async fn play_with(
     let cluster = Cluster::start(plan, &scenario, &mut rng);
     let regions = cluster.regions.clone();
     if let Ok(control_leader) = timeout(READY_WITHIN, cluster.until_ready(&scenario)).await {
-        if rng.random() {
+        if rng.random() || scenario.hits_control_leader {
             scenario.victim = control_leader;
         }
         scenario.control_leader = control_leader;

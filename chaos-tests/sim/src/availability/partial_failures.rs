@@ -47,10 +47,10 @@ async fn an_isolated_node_leaves_service_until_it_has_peers_again() {
             assert_eq!(Vec::from_iter(Node::all().filter(is_isolated)), isolated, "after {second} s");
         }
     };
-    // Each node leads one shard.
+    // Each node leads one shard. As the control group's leader, it must not fence its own region.
     let configure = |scenario: &mut Scenario| {
         briefly(scenario);
-        scenario.shards = 3;
+        (scenario.shards, scenario.hits_control_leader) = (3, true);
     };
     play_script(Fault::NodeIsolated, configure, async |run| {
         futures::join!(readiness(run), others_serve_everybody(run));

@@ -141,6 +141,8 @@ pub struct Scenario {
     pub lasts: Option<Duration>,
     /// The node that fails, alone or with others of its region.
     pub victim: Node,
+    /// Whether that has to be the control group's leader, which it is in half of the runs otherwise.
+    pub hits_control_leader: bool,
     /// The control group's leader before the fault.
     pub control_leader: Node,
 }
@@ -167,6 +169,7 @@ impl Scenario {
             fault_at: Duration::from_millis(rng.random_range(8_000..12_000)),
             heals: rng.random(),
             lasts: None,
+            hits_control_leader: false,
             far_region: None,
             lease: DEFAULT_LEASE,
             is_rehoming: false,

@@ -52,7 +52,14 @@ impl ControlMember {
     pub(super) fn grant_leases(&self, holder: RegionId, request: &LeaseRequest) -> Answer {
         let known = self.known.latest().filter(|_| self.directory.health.accept_heartbeat(request.node));
         let Some(known) = known else { return Answer::News { state: None } };
-        self.liveness.lock().note(holder, request, known.failover.lease_ms, self.now_ms());
+        // An isolated node hears only itself of its region, and must leave the verdict to the other regions.
+        let is_healthy = request.is_healthy || holder == self.here && self.host.health.is_isolated();
+        self.liveness.lock().note(
+            holder,
+            &LeaseRequest { is_healthy, ..request.clone() },
+            known.failover.lease_ms,
+            self.now_ms(),
+        );
         if self.grantor.lock().grant(&known, holder, request, self.now_ms()) {
             return Answer::Leased;
         }

@@ -207,12 +207,15 @@ impl Link {
     }
 
     fn accept(&mut self, lane: Lane, path: Path, segment: Segment, now: Instant) -> Option<Bytes> {
-        if let Path::Relay(relay) = path {
+        let is_new = self.incoming[lane as usize].expects(&segment);
+        if let Path::Relay(relay) = path
+            && (is_new || !self.choice.has_just_recovered(now))
+        {
             self.follow_peer(relay, now);
         }
         let (bytes, wants_ack) = (segment.bytes.len(), segment.wants_ack);
         let mut frame = None;
-        if self.incoming[lane as usize].expects(&segment) {
+        if is_new {
             frame = self.incoming[lane as usize].accept(segment);
             match lane {
                 Lane::Fast => self.accepted = now,

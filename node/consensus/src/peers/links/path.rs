@@ -44,6 +44,11 @@ impl PathChoice {
         self.is_trusted && self.path == Path::Direct
     }
 
+    /// Whether copies may still arrive through a relay from before the direct path was trusted again.
+    pub fn has_just_recovered(&self, now: Instant) -> bool {
+        self.is_healthy() && now < self.since + ROUND_TRIP_MAX
+    }
+
     /// The path is late. Frames take `relay` at once: to probe it first would cost them its round trip.
     pub fn suspect(&mut self, relay: Option<NodeId>, now: Instant) {
         (self.is_trusted, self.since) = (false, now);
@@ -68,6 +73,9 @@ impl PathChoice {
     pub fn on_answer(&mut self, path: Path, sent: Instant, timeout: Duration, now: Instant) {
         if path == Path::Direct {
             self.direct_answered = now;
+        } else if self.is_mirrored && sent + PROBE_EVERY / 2 < self.since {
+            // It is left over from an earlier suspicion, so it has won no race against the direct path.
+            return;
         } else if path == self.path && (self.is_mirrored || self.is_trusted && self.is_direct_silent(timeout, now)) {
             self.held_down_until = now + HOLD_DOWN;
         }
@@ -75,5 +83,22 @@ impl PathChoice {
         if !self.is_trusted || has_recovered && self.path != path {
             (self.path, self.is_trusted, self.since, self.is_mirrored) = (path, true, now, false);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_late_answer_from_an_earlier_suspicion_starts_no_relay() {
+        let (start, relay, timeout) = (Instant::now(), NodeId(3), Duration::from_millis(850));
+        let (at, mut choice) = (|ms| start + Duration::from_millis(ms), PathChoice::new(start));
+        choice.suspect(Some(relay), at(0));
+        choice.on_answer(Path::Direct, at(0), timeout, at(800));
+        choice.suspect(Some(relay), at(1_200));
+        choice.on_answer(Path::Relay(relay), at(0), timeout, at(1_600));
+        choice.on_answer(Path::Direct, at(1_200), timeout, at(2_000));
+        assert!(choice.is_healthy());
     }
 }

@@ -137,7 +137,7 @@ fn makes_version(op: &Op, outcome: &Outcome) -> bool {
     matches!(
         (op, outcome),
         (Op::Set { .. }, Outcome::Done)
-            | (Op::HashSet { only_new: false, .. }, Outcome::Count(_))
+            | (Op::HashSet { only_new: false, .. } | Op::HashSetOwned { only_new: false, .. }, Outcome::Count(_))
             | (Op::Increment { .. } | Op::HashIncrement { .. } | Op::Append { .. }, Outcome::Count(_))
     )
 }

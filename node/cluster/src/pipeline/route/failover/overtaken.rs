@@ -31,7 +31,7 @@ impl ShardRouter {
                     matches!(op, Op::Set { condition: Condition::IfAbsent, .. }) || connection.has_deleted(key);
                 if op.deletes() || op.logs_out(now) || matches!(op, Op::Rename { .. }) {
                     deleted.push(key.clone());
-                } else if matches!(op, Op::Set { .. } | Op::HashSet { .. }) {
+                } else if matches!(op, Op::Set { .. } | Op::HashSet { .. } | Op::HashSetOwned { .. }) {
                     deleted.retain(|other| other != key);
                 }
             });

@@ -134,7 +134,7 @@ impl Link {
         let before = (self.choice.path, self.choice.is_trusted);
         self.choice.on_answer(path, sent, self.timeout(), now);
         self.assign_paths(now);
-        if path == self.choice.path {
+        if path == self.choice.path && self.choice.is_trusted {
             if before != (path, true) {
                 self.outgoing.iter_mut().for_each(|it| it.waiting_since = it.waiting_since.and(Some(now)));
             }
