@@ -4,6 +4,7 @@ const CRATE: &str = "sojourn_cluster::";
 
 /// The former and the present name of each moved module that logs.
 const MOVED: &[(&str, &str)] = &[
+    ("failover::quorum_probe", "failover::self_check"),
     ("pipeline::admit", "backend::admit"),
     ("region::erasure", "host::erasure"),
     ("region::failover::unsettled_pages", "failover::unsettled_pages"),
@@ -35,7 +36,7 @@ const MOVED: &[(&str, &str)] = &[
     ("world::failover::driver", "failover::driver"),
     ("world::failover::driver", "failover::scheduler"),
     ("world::failover::lease_renewal", "failover::lease_renewal"),
-    ("world::failover::quorum_probe", "failover::quorum_probe"),
+    ("world::failover::quorum_probe", "failover::self_check"),
     ("world::failover::reconcile", "failover::reconcile"),
     ("world::failover::start_over", "failover::start_over"),
     ("world::namespaces", "control::namespaces"),

@@ -60,7 +60,7 @@ async fn only_the_first_lookup_holds_up_a_shared_connection() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn lookups_get_their_usual_time_once_a_flapping_region_is_failed_over() {
+async fn no_lookup_fails_once_a_flapping_region_is_failed_over() {
     after(Fault::Flapping, async |run| {
         let region = run.scenario.healthy_region();
         let shared = Connection::multiplexed(run, region);
@@ -71,8 +71,7 @@ async fn lookups_get_their_usual_time_once_a_flapping_region_is_failed_over() {
             reply.is_none().then(|| run.now() - sent)
         };
         let failed_after = join_all((0..380).map(look_up)).await;
-        let earliest = failed_after.into_iter().flatten().min().expect("some meet the region's silence");
-        assert!(earliest > Duration::from_millis(500), "{earliest:?}");
+        assert_eq!(failed_after.into_iter().flatten().min(), None);
     })
     .await;
 }

@@ -234,6 +234,18 @@ async fn a_waiting_save_does_not_undo_a_later_logout() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_delayed_pipeline_may_write_what_it_has_deleted_itself() {
+    cut_off(seconds(2), async |run| {
+        let user = User::new(run);
+        user.send("SET {a}old 1").await;
+        run.until(run.scenario.fault_at + Duration::from_millis(50)).await;
+        let pipeline = ["RENAME {a}old {a}new", "GET {a}old", "SET {a}old 2"];
+        assert_eq!(join_all(pipeline.map(|command| user.send(command))).await, ["OK", "", "OK"]);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_revocation_waits_for_the_other_regions() {
     cut_off(seconds(5), async |run| {
         run.until(run.scenario.fault_at + seconds(1)).await;

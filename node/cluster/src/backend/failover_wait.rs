@@ -12,7 +12,7 @@ const REMEMBERED_FOR: Duration = Duration::from_secs(10);
 /// For how long after a wait a connection's requests count as delayed: they have queued behind it, or save what it has read.
 const DELAYED_FOR: Duration = Duration::from_secs(2);
 
-/// How many of its own deletes a connection remembers during an outage.
+/// How many of its own deletes a connection remembers.
 const DELETED_MAX: usize = 16_384;
 
 tokio::task_local! {
@@ -33,7 +33,9 @@ struct History {
     last_write: Option<(Key, Token)>,
     /// When the first request arrived that an outage has delayed, and when the last one was seen waiting.
     delayed: Option<(Instant, Instant)>,
+    /// The keys that this connection has deleted since then, or since its oldest request arrived.
     deleted: BTreeSet<Key>,
+    last_delete: Option<Instant>,
 }
 
 impl History {
@@ -55,7 +57,11 @@ impl FailoverWait {
 
     /// Notes when the oldest request without a reply arrived. A command may queue, or take several steps, before it begins to wait.
     pub fn note_oldest_request(&self, arrived: Instant) {
-        self.0.lock().oldest_request = Some(arrived);
+        let mut history = self.0.lock();
+        history.oldest_request = Some(arrived);
+        if history.last_delete < Some(arrived) && history.delayed_since().is_none() {
+            history.deleted.clear();
+        }
     }
 
     pub(crate) fn longest_wait(&self) -> Duration {
@@ -118,20 +124,17 @@ impl FailoverWait {
         history.delayed_since().or(history.oldest_request.filter(may_be_delayed)).map(|since| since.elapsed())
     }
 
-    pub(crate) fn note_deleted(&self, keys: Vec<Key>) {
-        let deleted = &mut self.0.lock().deleted;
-        if deleted.len() >= DELETED_MAX {
-            deleted.clear();
+    pub(crate) fn note_deleted(&self, key: &Key) {
+        let mut history = self.0.lock();
+        if history.deleted.len() >= DELETED_MAX {
+            history.deleted.clear();
         }
-        deleted.extend(keys);
+        history.deleted.insert(key.clone());
+        history.last_delete = Some(Instant::now());
     }
 
     pub(crate) fn has_deleted(&self, key: &Key) -> bool {
         self.0.lock().deleted.contains(key)
-    }
-
-    pub(crate) fn forget_deleted(&self) {
-        self.0.lock().deleted.clear();
     }
 
     /// A reply can overtake the replication of its write.

@@ -100,7 +100,10 @@ impl<'a> Evidence<'a> {
         let is_stalled_too = self.facts.own_stall.is_some_and(|at| self.now - at <= 3 * REPORT_COUNTS_FOR);
         let stalled_for = |node| self.reported_for(node, Problem::DiskStalled).filter(|_| !is_stalled_too);
         let nodes = self.nodes_of(region);
-        let unfit = || nodes.iter().filter_map(|node| self.down_for(*node).or_else(|| stalled_for(*node)));
+        // The links to its nodes begin to relay one after the other.
+        let silent_for = |node| self.down_for(node).filter(|time| *time >= self.timing.region_silence());
+        let unfit_for = |node| silent_for(node).or(self.reported_for(node, Problem::Isolated)).or(stalled_for(node));
+        let unfit = || nodes.iter().copied().filter_map(unfit_for);
         match unfit().min() {
             Some(time) if 2 * unfit().count() > nodes.len() => RegionHealth::CannotCommit(time),
             _ => RegionHealth::Up,

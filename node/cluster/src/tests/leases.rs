@@ -84,15 +84,15 @@ async fn a_write_whose_lease_ends_before_it_is_logged_is_not_acknowledged() {
     let leader = world.leader(shard.0).expect("a leader");
     let node = world.node(leader).clone();
     grant(&world, EPOCH_ALONE);
-    tokio::time::sleep(Duration::from_millis(LEASE_MS - 100)).await;
-    // The leader can still propose writes, but reaches no follower for a moment.
+    tokio::time::sleep(Duration::from_millis(LEASE_MS - 30)).await;
+    // The leader can still propose writes, but reaches no follower for a moment: too short for an election.
     let others = || (1..=3).filter(|number| *number != leader).map(NodeId);
     others().for_each(|other| world.network.cut(NodeId(leader), other, true));
     let write = |value| spawn(node.store.write_one(set(7, value)));
     let logged = write(8);
     tokio::time::sleep(Duration::from_millis(10)).await;
     let waiting = write(9);
-    tokio::time::sleep(Duration::from_millis(150)).await;
+    tokio::time::sleep(Duration::from_millis(50)).await;
     world.network.heal();
     for writing in [logged, waiting] {
         assert!(is_refused(&writing.await.expect("it does not panic")));

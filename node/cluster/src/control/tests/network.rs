@@ -55,11 +55,14 @@ async fn a_backlog_drains_at_the_rate_of_its_link_and_logouts_overtake_it() {
     let last = BACKLOG.end - 1;
     assert_eq!(world.write_in_na(last, Op::Destroy).await, Outcome::Count(1));
     // Enough at 70 % of that rate.
-    for _look in 0..270 {
+    let arrived = || [11, 21].map(|node| (0..last).filter(|number| world.is_live(node, *number)).count() as u64);
+    let mut progress = Vec::new();
+    for look in 0..270 {
+        progress.extend((look % 10 == 0).then(arrived));
         assert!(!world.is_live(11, last), "the stream has revived it");
         sleep(Duration::from_millis(100)).await;
     }
-    assert!((0..last).all(|number| world.is_live(11, number) && world.is_live(21, number)));
+    assert_eq!(arrived(), [last; 2], "{progress:?}");
 }
 
 #[tokio::test(start_paused = true)]

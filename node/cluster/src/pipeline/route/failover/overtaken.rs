@@ -5,10 +5,7 @@
 
 use super::super::ShardRouter;
 use crate::backend::failover_wait::FailoverWait;
-use sojourn_core::{
-    Command, Condition, Key, Op, Stamp,
-    lease::{Connectivity, RECONNECT_WAIT_MS},
-};
+use sojourn_core::{Command, Condition, Key, Op, Stamp, lease::RECONNECT_WAIT_MS};
 use sojourn_storage::env::millis;
 
 /// The format since which the primary decides that.
@@ -20,9 +17,6 @@ impl ShardRouter {
         let Some(connection) = self.host.router.get().and_then(|_| FailoverWait::current()) else { return };
         let (connectivity, now) = (self.host.connectivity(), self.host.now_ms());
         let since = connection.delay(connectivity).map(|delay| now.saturating_sub(millis(delay)));
-        if since.is_none() && connectivity == Connectivity::Connected {
-            return connection.forget_deleted();
-        }
         for command in commands {
             // A client that creates a key, or has deleted it itself, does not expect a session there.
             let (mut starts_anew, mut deleted) = (false, Vec::new());
@@ -30,12 +24,12 @@ impl ShardRouter {
                 starts_anew |=
                     matches!(op, Op::Set { condition: Condition::IfAbsent, .. }) || connection.has_deleted(key);
                 if op.deletes() || op.logs_out(now) || matches!(op, Op::Rename { .. }) {
-                    deleted.push(key.clone());
+                    deleted.push(key);
                 } else if matches!(op, Op::Set { .. } | Op::HashSet { .. } | Op::HashSetOwned { .. }) {
-                    deleted.retain(|other| other != key);
+                    deleted.retain(|other| *other != key);
                 }
             });
-            connection.note_deleted(deleted);
+            deleted.into_iter().for_each(|key| connection.note_deleted(key));
             let Some(since) = since.filter(|_| !starts_anew) else { continue };
             if self.host.written().now() >= DELAYED_SINCE {
                 command.rules.delayed_since.get_or_insert(since);
