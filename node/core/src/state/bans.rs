@@ -67,6 +67,8 @@ impl ApplyContext<'_> {
             // A revoked session may be ended by the shard's leader, whose commands do not have the namespace's rules.
             let is_revoked = Mark::Login.on(old).is_some() && self.state.is_revoked(key, old);
             (is_timed_out || is_revoked || rules.protects_logouts && !expired).then_some(Ban::Logins)
+        } else if rules.protects_logouts && !expired && Mark::Login.on(old).is_some() {
+            Some(Ban::Logins)
         } else {
             Ban::of(old, self.stamp).map(|(ban, _)| ban).or(is_timed_out.then_some(Ban::Saves))
         }

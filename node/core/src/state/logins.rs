@@ -24,7 +24,9 @@ impl ApplyContext<'_> {
             is_limited
                 .then(|| resumed.and_then(|ended| self.start_of_expired(ended)).unwrap_or(record.incarnation.stamp))
         });
-        let login = same_login.and_then(|old| Mark::Login.on(old)).or_else(|| {
+        // Passport logs out by saving without the user, and then deleting. That delete has to know of the login.
+        let former_login = old.filter(|_| user.is_none() && rules.protects_logouts);
+        let login = same_login.or(former_login).and_then(|old| Mark::Login.on(old)).or_else(|| {
             (rules.records_logins && user.is_some()).then(|| same_login.map_or(self.stamp, |old| old.incarnation.stamp))
         });
         let named = same_login.and_then(|old| Mark::Named.on(old));

@@ -171,3 +171,13 @@ fn a_revoked_hash_does_not_get_its_user_back() {
     shop.run(2, "b", login);
     assert!(shop.read(2, "b").is_some(), "a later login has the new epoch");
 }
+
+#[test]
+fn a_logout_that_removes_the_user_before_it_deletes_holds_too() {
+    for (first_user, may_log_in) in [("ann", false), ("", true)] {
+        let mut shop = Shop::new();
+        assert!(shop.save(0, "a", first_user) && shop.save(1, "a", ""));
+        shop.run(1, "a", Op::Destroy);
+        assert_eq!(shop.save(2, "a", "ann"), may_log_in);
+    }
+}
