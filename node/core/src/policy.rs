@@ -313,6 +313,7 @@ impl Policy {
             migration_home: None,
             bypasses_migration: false,
             delayed_since: None,
+            had_session: false,
             logins: self.login_rules(minted),
         }
     }

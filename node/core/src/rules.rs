@@ -33,6 +33,8 @@ pub struct Rules {
     pub bypasses_migration: bool,
     /// When the request arrived, if an outage has delayed it. It does not create a session again that was deleted since.
     pub delayed_since: Option<Stamp>,
+    /// Whether its key had a session then. It does not overwrite one that has replaced that.
+    pub had_session: bool,
     /// The lifetime of sessions, and what is recorded of logins and logouts.
     pub logins: LoginRules,
 }

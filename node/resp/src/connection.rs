@@ -415,6 +415,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
                     self.is_filled = self.input.len() == self.input.capacity();
                     self.server.stats.bytes_in.add(bytes as u64);
                     let was_paused = self.server.pauses.was_paused_recently();
+                    self.failover.note_idle();
                     self.failover.set_overdue(was_paused);
                     self.failover.note_oldest_request(tokio::time::Instant::now());
                     if was_paused && self.has_disconnected().await? {

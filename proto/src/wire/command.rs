@@ -23,6 +23,7 @@ wire_struct!(Rules {
     @12 migration_home,
     @12 bypasses_migration,
     @14 delayed_since,
+    @14 had_session,
     @14 logins,
 });
 wire_struct!(

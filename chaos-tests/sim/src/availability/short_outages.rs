@@ -208,7 +208,11 @@ async fn a_waiting_save_does_not_undo_a_later_logout() {
             let saving = async {
                 at(3_500 + 7 * key).await;
                 for pipeline in save.split('|') {
-                    join_all(pipeline.split(';').map(|command| page.try_send(command))).await;
+                    let replies = join_all(pipeline.split(';').map(|command| page.try_send(command))).await;
+                    // A page that finds no session saves none.
+                    if replies[0].as_deref() == Some("") {
+                        break;
+                    }
                 }
             };
             let logout = async {
@@ -229,6 +233,26 @@ async fn a_waiting_save_does_not_undo_a_later_logout() {
             "MULTI;DEL $;HSET $ user alice;EXEC",
         ];
         join_all((0..).zip(saves.repeat(6)).map(user)).await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_login_form_is_neither_overwritten_by_a_waiting_save_nor_refused() {
+    cut_off(seconds(6), async |run| {
+        let (page, reader) = (User::new(run), User::new(run));
+        let elsewhere = User(run, Connection::new(run, run.scenario.healthy_region()));
+        for key in ["a", "b"] {
+            page.send(&format!("SET {key} alice EX 3600")).await;
+        }
+        run.until(run.scenario.fault_at + Duration::from_millis(3_400)).await;
+        let logouts = join_all(["DEL a", "DEL b", "SET a anonymous"].map(|command| elsewhere.send(command)));
+        let login_form = async { [reader.send("GET b").await, reader.send("SET b anonymous").await] };
+        let (saved, replies, _) = futures::join!(page.try_send("SET a alice"), login_form, logouts);
+        assert_eq!(
+            (saved, replies.concat(), page.send("GET a").await),
+            (None, "OK".to_owned(), "anonymous".to_owned())
+        );
     })
     .await;
 }

@@ -12,8 +12,8 @@ const REMEMBERED_FOR: Duration = Duration::from_secs(10);
 /// For how long after a wait a connection's requests count as delayed: they have queued behind it, or save what it has read.
 const DELAYED_FOR: Duration = Duration::from_secs(2);
 
-/// How many of its own deletes a connection remembers.
-const DELETED_MAX: usize = 16_384;
+/// How many keys a connection remembers.
+const KEYS_MAX: usize = 16_384;
 
 tokio::task_local! {
     static CURRENT: FailoverWait;
@@ -36,6 +36,10 @@ struct History {
     /// The keys that this connection has deleted since then, or since its oldest request arrived.
     deleted: BTreeSet<Key>,
     last_delete: Option<Instant>,
+    /// The sessions that the delayed requests concern, unless the client was told that they are gone.
+    awaited: BTreeSet<Key>,
+    /// Whether all requests have been answered since.
+    has_been_idle: bool,
 }
 
 impl History {
@@ -109,24 +113,50 @@ impl FailoverWait {
         }
     }
 
-    /// Notes that a request is waiting for an outage to end.
-    pub(crate) fn note_delayed(&self) {
-        let (mut history, now) = (self.0.lock(), Instant::now());
-        history.delayed = Some((history.delayed_since().or(history.oldest_request).unwrap_or(now), now));
+    /// Notes that all requests have been answered.
+    pub fn note_idle(&self) {
+        let mut history = self.0.lock();
+        history.has_been_idle = true;
+        if history.delayed_since().is_none() {
+            history.awaited.clear();
+        }
     }
 
-    /// By how much an outage may have delayed the requests that start now. A script can queue behind those of other connections.
-    pub(crate) fn delay(&self, connectivity: Connectivity) -> Option<Duration> {
+    /// Notes that a request for these sessions is waiting for an outage to end.
+    pub(crate) fn note_delayed(&self, sessions: Vec<Key>) {
+        let (mut history, now) = (self.0.lock(), Instant::now());
+        if history.delayed_since().is_none() || history.awaited.len() >= KEYS_MAX {
+            history.awaited.clear();
+        }
+        history.awaited.extend(sessions);
+        history.delayed = Some((history.delayed_since().or(history.oldest_request).unwrap_or(now), now));
+        history.has_been_idle = false;
+    }
+
+    /// Notes that a read has found no session. A save that is queued behind it was still sent in ignorance of that.
+    pub(crate) fn note_missing(&self, key: &Key) {
+        self.0.lock().awaited.remove(key);
+    }
+
+    /// By how much an outage may have delayed a save of `key` that starts now. A script can queue behind those of other connections.
+    pub(crate) fn delay(&self, key: &Key, connectivity: Connectivity) -> Option<Duration> {
         let history = self.0.lock();
+        let behind_wait = history.delayed_since().filter(|_| !history.has_been_idle || history.awaited.contains(key));
         let may_be_delayed = |at: &Instant| {
             connectivity.is_cut_off() || connectivity == Connectivity::Recovering && at.elapsed() >= HICCUP
         };
-        history.delayed_since().or(history.oldest_request.filter(may_be_delayed)).map(|since| since.elapsed())
+        behind_wait.or(history.oldest_request.filter(may_be_delayed)).map(|since| since.elapsed())
+    }
+
+    /// Whether a delayed request has concerned a session under `key`, and its client has had no chance to see another one there.
+    pub(crate) fn still_awaits(&self, key: &Key) -> bool {
+        let history = self.0.lock();
+        !history.has_been_idle && history.delayed_since().is_some() && history.awaited.contains(key)
     }
 
     pub(crate) fn note_deleted(&self, key: &Key) {
         let mut history = self.0.lock();
-        if history.deleted.len() >= DELETED_MAX {
+        if history.deleted.len() >= KEYS_MAX {
             history.deleted.clear();
         }
         history.deleted.insert(key.clone());

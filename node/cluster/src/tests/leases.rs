@@ -78,21 +78,21 @@ async fn a_region_that_comes_to_need_leases_and_has_them_refuses_nobody() {
 
 #[tokio::test(start_paused = true)]
 async fn a_write_whose_lease_ends_before_it_is_logged_is_not_acknowledged() {
-    let world = World::founded(62, 3).await;
+    let world = World::balanced(62).await;
     adopt(&world, 1).await;
     let shard = world.any().store.region().slots.shard(key(7).slot());
     let leader = world.leader(shard.0).expect("a leader");
     let node = world.node(leader).clone();
     grant(&world, EPOCH_ALONE);
-    tokio::time::sleep(Duration::from_millis(LEASE_MS - 30)).await;
-    // The leader can still propose writes, but reaches no follower for a moment: too short for an election.
+    tokio::time::sleep(Duration::from_millis(LEASE_MS - 100)).await;
+    // The leader can still propose writes, but reaches no follower for a moment.
     let others = || (1..=3).filter(|number| *number != leader).map(NodeId);
     others().for_each(|other| world.network.cut(NodeId(leader), other, true));
     let write = |value| spawn(node.store.write_one(set(7, value)));
     let logged = write(8);
     tokio::time::sleep(Duration::from_millis(10)).await;
     let waiting = write(9);
-    tokio::time::sleep(Duration::from_millis(50)).await;
+    tokio::time::sleep(Duration::from_millis(150)).await;
     world.network.heal();
     for writing in [logged, waiting] {
         assert!(is_refused(&writing.await.expect("it does not panic")));

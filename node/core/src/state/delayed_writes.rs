@@ -1,7 +1,7 @@
 //! Keeps a save that an outage has delayed from undoing a logout that has overtaken it.
 
 use super::State;
-use crate::{Key, Kind, Life, Op, Record, Rules, Stamp};
+use crate::{Key, Kind, Life, Op, Record, Refusal, Rules, Stamp};
 
 impl Record {
     /// Whether this is probably a user's session. Locks and indexes come and go.
@@ -16,6 +16,18 @@ impl Record {
 }
 
 impl State {
+    /// Applies [`Rules::had_session`]. After a logout, PHP and Laravel keep an anonymous session under the same id.
+    pub(super) fn check_not_replaced(&self, rules: &Rules, key: &Key, op: &Op) -> Result<(), Refusal> {
+        let Some(since) = rules.delayed_since.filter(|_| rules.had_session) else { return Ok(()) };
+        let mut saves = false;
+        op.each_step(key, &mut |other, op| {
+            saves |= other == key && matches!(op, Op::Set { .. } | Op::HashSet { .. } | Op::HashSetOwned { .. });
+        });
+        let is_replaced =
+            self.record(key).is_some_and(|record| record.life == Life::Live && record.incarnation.stamp > since);
+        if saves && is_replaced { Err(Refusal::Destroyed) } else { Ok(()) }
+    }
+
     /// Applies [`Rules::delayed_since`]. It looks before the first step, since some clients save by deleting and writing again.
     pub(super) fn rules_after_delay(&self, rules: Rules, key: &Key, op: &Op) -> Rules {
         let Some(since) = rules.delayed_since else { return rules };

@@ -307,7 +307,9 @@ impl State {
         let mut named = Vec::new();
         op.push_keys(&mut named);
         let has_one_key = named.into_iter().all(|other| *other == key) && !op.concerns_no_session();
-        let outcome = context.check_readable(&key, &op).and_then(|()| context.run(&key, op));
+        let checked =
+            context.state.check_not_replaced(&rules, &key, &op).and_then(|()| context.check_readable(&key, &op));
+        let outcome = checked.and_then(|()| context.run(&key, op));
         let outcome = outcome.unwrap_or_else(Outcome::Refused);
         if !is_program || outcome != Outcome::Nothing || self.edition < Edition::Format13 {
             let is_exact = has_one_key && self.edition >= Edition::Format13;

@@ -37,8 +37,8 @@ impl World {
             self.wan.attach(NodeId(number), Some(within.receiver()));
             let mut options = NodeOptions { has_neighbours: true, ..options_of(number) };
             options.founders.truncate(size);
-            // A stream's largest batch has to fit into a segment.
-            let log = LogOptions { segment_bytes: 1 << 20, log_bytes_max: 16 << 20, ..LogOptions::new("/data/log") };
+            // The largest entry has to fit into half a segment.
+            let log = LogOptions { segment_bytes: 2 << 20, log_bytes_max: 32 << 20, ..LogOptions::new("/data/log") };
             let log = Log::open(&env, log, Arc::new(|_| {})).await.expect("a log");
             let node = RegionNode::start(env.clone(), log, within, options).await.expect("a node");
             let others = self.regions.iter().filter(|other| **other != region);

@@ -26,7 +26,12 @@ impl ShardRouter {
         let keys = Vec::from_iter(queries.iter().filter(needs_primary).filter_map(Query::key));
         let age = RequestAge::new(&self.host.env);
         match Waiter::new(self, shard, keys, &age).filter(|waiter| !waiter.keys.is_empty()) {
-            Some(mut waiter) => waiter.retry(|| self.read_served(shard, queries)).await,
+            Some(mut waiter) => {
+                let answers = waiter.retry(|| self.read_served(shard, queries)).await?;
+                let misses = queries.iter().zip(&answers).filter(|(_, answer)| matches!(answer, Answer::Record(None)));
+                misses.filter_map(|(query, _)| query.key()).for_each(|key| waiter.connection.note_missing(key));
+                Ok(answers)
+            }
             None => self.read_served(shard, queries).await,
         }
     }

@@ -98,7 +98,7 @@ impl<'a> Waiter<'a> {
             }
             let situation = self.situation(&outages, Duration::ZERO);
             if situation.connectivity.is_cut_off() && situation.age > situation.timing.usual_request() {
-                self.connection.note_delayed();
+                self.note_delayed();
             }
             // The shard's leader holds a request through a failback, and knows whether it has been applied.
             if self.route.host.router.get().is_some_and(|router| router.is_failing_back()) {
@@ -145,7 +145,7 @@ impl<'a> Waiter<'a> {
             }
             self.has_met_outage |= cause == Cause::Outage || situation.awaits_own_region();
             if situation.age > situation.timing.usual_request() {
-                self.connection.note_delayed();
+                self.note_delayed();
             }
             sleep(CHECK_EVERY).await;
         }
@@ -176,6 +176,13 @@ impl<'a> Waiter<'a> {
 
     pub fn replica(&self, key: &Key) -> Option<Arc<Record>> {
         self.route.host.shards.get(self.shard)?.group.machine().record(key)
+    }
+
+    fn note_delayed(&self) {
+        let since = self.route.host.now_ms().saturating_sub(sojourn_storage::env::millis(self.age.elapsed()));
+        // Without a replica, any key may be one.
+        let sessions = self.keys.iter().filter(|key| !self.has_replica() || self.route.had_session(key, since));
+        self.connection.note_delayed(sessions.map(|&key| key.clone()).collect());
     }
 
     fn outages(&self) -> Option<Outages<'a>> {
