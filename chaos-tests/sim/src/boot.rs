@@ -79,10 +79,11 @@ const ASK_AGAIN_EVERY: Duration = Duration::from_millis(200);
 /// Opens the log, finds the way into the region, starts the node and joins it to the other regions.
 pub(super) async fn open(parts: Parts) -> Result<(RegionNode, Option<Joined>), NotStarted> {
     let Parts { env, mut options, rpc, network, seat, life, death, deaths } = parts;
+    let times = if seat.abroad.as_ref().is_some_and(|abroad| abroad.has_large_log) { 8 } else { 1 };
     let log_options = LogOptions {
-        segment_bytes: 256 << 10,
+        segment_bytes: times * (256 << 10),
         cache_bytes_max: 32 << 10,
-        log_bytes_max: 8 << 20,
+        log_bytes_max: times * (8 << 20),
         ..LogOptions::new(LOG_DIRECTORY)
     };
     let dying = life.clone();

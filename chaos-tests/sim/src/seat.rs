@@ -60,6 +60,8 @@ pub struct Abroad {
     pub old_stores: Option<SimulatedStores>,
     /// Whether tombstone collection and anti-entropy run as seldom as in production.
     pub has_default_intervals: bool,
+    /// Whether the log has to take a backlog that arrives at once.
+    pub has_large_log: bool,
 }
 
 /// What a node has of the other regions, as long as it lives.

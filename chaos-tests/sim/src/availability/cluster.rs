@@ -92,6 +92,7 @@ impl Cluster {
                 },
                 old_stores: None,
                 has_default_intervals: true,
+                has_large_log: scenario.fault == Fault::Congestion,
             };
             let seat = Seat {
                 region: RegionId(region as u16),

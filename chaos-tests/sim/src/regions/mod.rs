@@ -139,6 +139,7 @@ impl Regions {
                 contacts: contacts.clone(),
                 old_stores: plan.migrates.then(|| migration.simulated()),
                 has_default_intervals: false,
+                has_large_log: false,
             };
             let shards = rng.random_range(1..=2);
             let seat = Seat {
