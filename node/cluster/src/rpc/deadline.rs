@@ -30,7 +30,7 @@ impl Deadline {
         CURRENT.try_with(|deadline| *deadline).ok()
     }
 
-    /// That of the attempt under way, or else of one that begins now.
+    /// That of the attempt in progress, or else of one that begins now.
     pub fn of_attempt() -> Self {
         let own = Self::after(ATTEMPT);
         Self::current().filter(|outer| outer.began + outer.limit < own.began + own.limit).unwrap_or(own)

@@ -40,7 +40,7 @@ pub enum Exposure {
 /// What else uses a request's connection. Replies are ordered, so a wait stalls all its users.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sharing {
-    /// Nothing, or a failback is under way, which is too short to fail anybody.
+    /// Nothing, or a failback is in progress, which is too short to fail anybody.
     Alone,
     /// Other users' requests.
     Shared,
