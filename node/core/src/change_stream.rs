@@ -14,7 +14,7 @@ use crate::{
     ids::{Key, RegionId, SLOTS, ShardId, Slot, Stamp},
     session::{Edit, Record},
     slot_set::SlotSet,
-    state::HomeEpochs,
+    state::{HomeEpochs, Receipt},
 };
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -207,4 +207,6 @@ pub struct Absorbed {
     pub unreconciled: BTreeMap<RegionId, Stamp>,
     /// The changes.
     pub piece: Piece,
+    /// The results of the requests that made them, as far as those may be retried.
+    pub receipts: Vec<Receipt>,
 }

@@ -17,10 +17,12 @@
 
 mod connectivity;
 mod grantor;
+mod isolation;
 mod poll;
 
 pub use connectivity::{Connectivity, MajorityContact, RECONNECT_WAIT_MS};
 pub use grantor::{GrantReport, Grantor, LeaseRequest};
+pub use isolation::IsolationTimer;
 pub use poll::{Poll, is_majority};
 
 use crate::ids::RegionId;

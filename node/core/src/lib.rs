@@ -54,6 +54,7 @@ pub mod timing;
 pub mod tombstones;
 pub mod touch;
 pub mod version_token;
+pub mod watch;
 
 pub use command::{Command, Condition, Expiry, Op, Outcome, Refusal, Request, Rules};
 pub use ids::{Key, KeyError, NamespaceId, NodeId, RegionId, ShardId, Slot, SlotTable, Stamp};

@@ -559,10 +559,21 @@ operations! {
         /// Whether yet another region has unreconciled writes for the home region. Its writes cannot be based on these, so
         /// these get the primary's epoch, which makes the others conflict with them.
         is_contested: bool,
+        /// The transactions that link the orphans, which are then applied together or not at all.
+        transactions: Vec<crate::state::Transaction>,
+        /// The results of the requests that wrote them.
+        receipts: Vec<crate::state::Receipt>,
     } = Own, "rights", [NO_SESSION];
+    /// Forgets the transactions that all regions have. Answers `Done`.
+    ForgetTransactions {
+        /// Their slots.
+        slots: crate::SlotSet,
+        /// The stamp of the first that is kept.
+        before: Stamp,
+    } = Own, "rights", [OF_SHARD NO_SESSION];
     /// Freezes a live session for a move to another home region: see `state::session_move`. Up to format 11, this was the
-    /// whole move. Answers `Written`, or `Nothing` if that is its home region already; [`Refusal::Busy`] while requests on
-    /// it may still be retried, because the remembered answers do not move with the session.
+    /// whole move. Answers `Written`, or `Nothing` if that is its home region already; [`Refusal::Busy`] while it is
+    /// being written, or has answers that cannot move with it.
     Release {
         /// The new home region.
         to: RegionId,

@@ -134,6 +134,10 @@ pub fn settle(orphan: Orphan<'_>, epoch: u32, now: Stamp) -> Settled {
             return Settled::FastForwarded { record };
         }
     }
+    let erases_save = !lives && record.life != Life::Live && current.is_live(now) && current.version.epoch >= epoch;
+    if edition >= Edition::Format14 && erases_save && !current.is_brief() {
+        return Settled::Journaled { record: Some(record), loser: current.clone() };
+    }
     match lineage(mine, base, current, epoch) {
         Lineage::Next if lives => Settled::FastForwarded { record },
         Lineage::Harmless if record == *current => Settled::AlreadyApplied,

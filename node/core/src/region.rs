@@ -94,6 +94,8 @@ pub struct RegionState {
     pub indexed_paths: BTreeMap<NamespaceId, String>,
     /// The last completed pass of each stage of erasing users.
     pub erasure_passes: BTreeMap<ErasureStage, ErasurePass>,
+    /// Whether an operator has told this region to keep serving without a lease, until it has reconnected.
+    pub serves_in_isolation: bool,
 }
 
 /// The node that votes for its region in the world's control group.
@@ -148,6 +150,7 @@ impl Default for RegionState {
             other_key: OtherKey::None,
             indexed_paths: BTreeMap::new(),
             erasure_passes: BTreeMap::new(),
+            serves_in_isolation: false,
         }
     }
 }
@@ -333,6 +336,11 @@ pub enum RegionCommand {
         key: MintKey,
         /// The other one.
         other: OtherKey,
+    },
+    /// Sets [`RegionState::serves_in_isolation`].
+    SetIsolation {
+        /// The new value.
+        keeps_serving: bool,
     },
     /// Records a completed pass of erasing users.
     RecordErasure {
@@ -530,6 +538,7 @@ impl RegionState {
             RegionCommand::CloseSlots { number, slots } => self.close_slots(number, &slots),
             RegionCommand::GiveSlotsUp { number } => self.give_slots_up(number)?,
             RegionCommand::ChangeMintKeys { over, key, other } => self.change_mint_keys(&over, key, other),
+            RegionCommand::SetIsolation { keeps_serving } => self.serves_in_isolation = keeps_serving,
             RegionCommand::SetIndexedPaths { paths } => self.indexed_paths = paths,
             RegionCommand::RecordErasure { stage, pass } => self.erasure_passes.extend([(stage, pass)]),
         }

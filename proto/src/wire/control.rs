@@ -6,10 +6,11 @@ use sojourn_core::{
     RegionId, Slot,
     control::{
         Acting, Admitted, AreaRefusal, Cause, Compliance, ControlCommand, ControlOutcome, ControlRefusal, ControlState,
-        FailoverMode, FailoverPolicy, Failures, FeedPosition, Gap, Grant, Grantors, Handover, Phase, Region, Routing,
-        Stage, Step, Successors, WayBack, WorldNamespace,
+        Diagnosis, FailoverMode, FailoverPolicy, Failures, FeedPosition, Gap, Grant, Grantors, Handover, Incident,
+        Phase, Region, Routing, Stage, Step, Successors, WayBack, WorldNamespace,
     },
     lease::{GrantReport, LeaseRequest},
+    liveness::Failure,
     reconciliation::Tally,
     residency::Residency,
     routing::Coordinates,
@@ -78,7 +79,10 @@ wire_struct!(Region {
 wire_struct!(Failures { is_automatic, count, last });
 wire_enum!(WayBack { 0 => Merge, 1 => Copy { tombstones, since }, 2 => Copying, 3 => Never { since } });
 wire_enum!(FailoverMode { 0 => Automatic, 1 => Operator });
-wire_struct!(FailoverPolicy { mode, mode_version, lease_ms, @4 tombstones_max, @13 automatic_failback });
+wire_struct!(FailoverPolicy { mode, mode_version, lease_ms, @4 tombstones_max, @13 automatic_failback, @14 serves_in_isolation });
+wire_enum!(Failure { 0 => Silent, 1 => Unhealthy, 2 => Flapping });
+wire_struct!(Diagnosis { failure, silent_ms });
+wire_struct!(Incident { region, at, cause, diagnosis, successors, unreplicated_ms, reconciled, failback_at, is_over });
 wire_struct!(Routing { version, countries, fallback });
 wire_struct!(Residency { version, tightened, areas, staying, pseudonymous, key }, may_be_left_out: |residency| *residency == Residency::default());
 wire_struct!(Compliance { sorted, erased });
@@ -108,6 +112,7 @@ wire_struct!(ControlState {
     @13 grantors,
     @13 admitted,
     @13 rehomes_by_default,
+    @14 incidents,
 });
 wire_struct!(Admitted { name, entrances });
 wire_struct!(Grantors { nodes, since, unsealed, has_older_leases }, may_be_left_out: |grantors| grantors.nodes.is_empty());
@@ -147,6 +152,8 @@ wire_enum!(ControlCommand {
     @13 83 => SetFailback { is_automatic },
     @13 84 => Admit { region, admitted },
     @13 85 => Retire { region, at },
+    @14 96 => FailOver { region, cause, at, diagnosis },
+    @14 97 => SetIsolation { keeps_serving },
 });
 
 wire_enum!(Step {

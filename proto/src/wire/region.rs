@@ -202,6 +202,7 @@ wire_struct!(RegionState {
     @6 users,
     @13 indexed_paths,
     @13 erasure_passes,
+    @14 serves_in_isolation,
     // Has to stay last: `OtherKey::None` has no bytes.
     @7 other_key,
 });
@@ -238,6 +239,7 @@ wire_enum!(RegionCommand {
     @7 22 => ChangeMintKeys { over, key, other },
     @13 90 => SetIndexedPaths { paths },
     @13 91 => RecordErasure { stage, pass },
+    @14 96 => SetIsolation { keeps_serving },
 });
 
 wire_enum!(RegionOutcome { 0 => Done, 1 => Node[node], 2 => Namespace[namespace], 3 => Refused[refusal], 4 => SlotMove[number] });

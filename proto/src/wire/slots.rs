@@ -26,7 +26,7 @@ wire_enum!(SlotStep {
     6 => Abandon { number },
 });
 wire_enum!(SlotRefusal { 0 => OutOfPlace, 1 => Settled { settled }, 2 => Differs, 3 => Unsettled, 4 => RightsDiffer });
-wire_struct!(SlotAnswer { origin, settled, sequence, outcome });
-wire_struct!(SlotMetadata { sequence, stamp, answers, departures, arrivals, revocations, held, @4 given });
+wire_struct!(SlotAnswer { origin, settled, sequence, outcome, @14 footprint });
+wire_struct!(SlotMetadata { sequence, stamp, answers, departures, arrivals, revocations, held, @4 given, @14 transactions });
 wire_struct!(SlotPage { holds, as_of, rights, after, until, records, others, belongings, @12 settled });
 wire_struct!(SlotsFrom { since, after });

@@ -3,15 +3,19 @@
 use super::{Reader, Wire, WireError, Writer};
 use crate::{wire_enum, wire_struct};
 use sojourn_core::{
-    duties::{CopiedUpTo, ShardReport},
+    duties::{CopiedUpTo, ShardReport, WriteGroup},
     state::{
-        Answers, Arrival, Cleared, Departure, HeldKeys, Lacking, Meanwhile, Meta, Moves, Remembered, Revocation, Right,
-        SenderAnswers, Tombs, Usage, UserRevocation,
+        Answers, Arrival, Cleared, Departure, Footprint, HeldKeys, Lacking, Meanwhile, Meta, Moves, Receipt,
+        Remembered, Revocation, Right, SenderAnswers, Tombs, Transaction, Usage, UserRevocation,
     },
     tombstones::Collectable,
 };
 
-wire_struct!(Remembered { slot, given_ms, outcome, @13 holds });
+wire_struct!(Remembered { slot, given_ms, outcome, @13 holds, @14 footprint });
+wire_struct!(Footprint { region, keys });
+wire_struct!(Receipt { request, outcome, footprint });
+wire_struct!(Transaction { slot, stamp, written, read });
+wire_struct!(WriteGroup { records, transactions, receipts });
 wire_enum!(HeldKeys { 0 => Slot, 1 => Hash[hash], 2 => None });
 wire_struct!(SenderAnswers { settled, heard_ms, answers });
 wire_struct!(Answers { origins, swept, clock_ms });
@@ -98,4 +102,5 @@ wire_struct!(Meta {
     @12 outbox,
     @12 clears,
     @12 copied,
+    @14 transactions,
 });

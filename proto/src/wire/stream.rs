@@ -32,4 +32,4 @@ wire_enum!(Piece {
     2 => Held { asked, home, epoch, records, @12 edits },
     3 => Bounded { slots },
 });
-wire_struct!(Absorbed { source, as_of, believed, @12 unreconciled, piece });
+wire_struct!(Absorbed { source, as_of, believed, @12 unreconciled, piece, @14 receipts });

@@ -208,6 +208,22 @@ pub enum ControlCommand {
         /// See [`super::FailoverPolicy::automatic_failback`].
         is_automatic: bool,
     },
+    /// Sets what a region does without a lease.
+    SetIsolation {
+        /// See [`super::FailoverPolicy::serves_in_isolation`].
+        keeps_serving: bool,
+    },
+    /// [`Self::Fence`] with an entry in the history. It replaces that from format 14 on.
+    FailOver {
+        /// The region.
+        region: RegionId,
+        /// Who has decided it.
+        cause: Cause,
+        /// The proposer's wall clock.
+        at: Stamp,
+        /// What the proposer knows of the region.
+        diagnosis: super::Diagnosis,
+    },
     /// Names the area of every region, or of none.
     SetAreas {
         /// The area of each region.

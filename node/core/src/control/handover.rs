@@ -41,6 +41,12 @@ impl ControlState {
         self.regions.values().filter_map(Region::handover).any(|handover| handover.cause == Cause::Failback)
     }
 
+    /// Whether a handover is in progress in which both sides take part, so that it takes only a few round trips.
+    pub fn has_planned_handover(&self) -> bool {
+        let mut causes = self.regions.values().filter_map(Region::handover).map(|handover| handover.cause);
+        causes.any(|cause| matches!(cause, Cause::Failback | Cause::Operator { force: false }))
+    }
+
     pub(super) fn fence(&mut self, lost: RegionId, cause: Cause, at: Stamp) -> Result<(), ControlRefusal> {
         let region = self.region(lost)?;
         // Only entries of format 13 set either, so earlier logs replay as they did.

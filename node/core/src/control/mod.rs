@@ -17,6 +17,7 @@ mod forget;
 mod founding;
 mod grantors;
 mod handover;
+mod incidents;
 mod lifecycle;
 mod namespaces;
 mod region;
@@ -36,6 +37,7 @@ pub use failback::Failures;
 pub use forget::WayBack;
 pub use founding::Founding;
 pub use grantors::Grantors;
+pub use incidents::{Diagnosis, INCIDENTS_MAX, Incident};
 pub use lifecycle::{Admitted, NotRetirable};
 pub use namespaces::WorldNamespace;
 pub use region::{Cause, FeedPosition, Gap, Handover, Phase, Region, Report};
@@ -92,6 +94,8 @@ pub struct FailoverPolicy {
     pub tombstones_max: Option<u64>,
     /// Whether an automatic failover is undone automatically.
     pub automatic_failback: bool,
+    /// Whether a region that gets no lease keeps serving its own sessions, although others may take them over.
+    pub serves_in_isolation: bool,
 }
 
 /// How many tombstones a region keeps by default for one that is away. Each node of the region needs 13 MiB for them.
@@ -109,6 +113,7 @@ impl Default for FailoverPolicy {
             lease_ms: 10_000,
             tombstones_max: None,
             automatic_failback: false,
+            serves_in_isolation: false,
         }
     }
 }
@@ -169,6 +174,8 @@ pub struct ControlState {
     pub admitted: BTreeMap<RegionId, Admitted>,
     /// Whether namespaces start with rehoming on.
     pub rehomes_by_default: bool,
+    /// The recent failovers, oldest first.
+    pub incidents: Vec<Incident>,
 }
 
 /// The region that orders writes, and its epoch.
@@ -213,6 +220,7 @@ impl Default for ControlState {
             grantors: Grantors::default(),
             admitted: BTreeMap::new(),
             rehomes_by_default: false,
+            incidents: Vec::new(),
         }
     }
 }
@@ -222,6 +230,7 @@ impl ControlState {
     pub fn apply(&mut self, command: ControlCommand) -> ControlOutcome {
         match self.change(command) {
             Ok(outcome) => {
+                self.update_incidents();
                 self.version += 1;
                 outcome
             }
@@ -257,6 +266,10 @@ impl ControlState {
             ControlCommand::BringNamespace { namespace } => return self.bring_namespace(*namespace),
             ControlCommand::DropNamespace { name } => return self.drop_namespace(&name),
             ControlCommand::Fence { region, cause, at } => self.fence(region, cause, at)?,
+            ControlCommand::FailOver { region, cause, at, diagnosis } => {
+                self.fail_over(region, (cause, diagnosis), at)?
+            }
+            ControlCommand::SetIsolation { keeps_serving } => self.failover.serves_in_isolation = keeps_serving,
             ControlCommand::Failback { region, at } => self.fail_back(region, at)?,
             ControlCommand::Handover { home, epoch, step } => self.step(home, epoch, step)?,
             ControlCommand::Outrun { region, tombstones, at } => self.outrun(region, tombstones, at)?,

@@ -64,6 +64,11 @@ impl ControlState {
         available.map(|region| region.id).filter(|region| self.residency.allows(*region, namespace, home)).collect()
     }
 
+    /// How many of so many witnesses must have a logout. With its primary, they then meet every majority of the regions.
+    pub fn logout_quorum(&self, witnesses: usize) -> usize {
+        witnesses.min((self.members().count().saturating_sub(1) / 2).max(1))
+    }
+
     /// A region that is no witness of moves from `home`, but may still have replicas from before the namespace was pinned. No move
     /// is committed until it has evicted them: it would serve them if the pin were lifted and it took over.
     pub fn move_blocker(&self, home: RegionId, namespace: NamespaceId) -> Option<RegionId> {
@@ -77,6 +82,15 @@ impl ControlState {
 mod tests {
     use super::*;
     use crate::samples::slot;
+
+    #[test]
+    fn a_logout_meets_every_majority_and_waits_for_no_more_regions() {
+        for regions in 3..=7_u16 {
+            let (count, world) = (usize::from(regions), crate::control::samples::world(regions));
+            let (holders, majority) = (1 + world.logout_quorum(count - 1), count / 2 + 1);
+            assert_eq!(holders + majority, count + 1, "{regions} regions");
+        }
+    }
 
     #[test]
     fn every_slot_has_one_region() {

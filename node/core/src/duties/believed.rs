@@ -87,7 +87,14 @@ mod tests {
             run(
                 to,
                 Op::Absorb {
-                    absorbed: Box::new(Absorbed { source, as_of: 0, believed, unreconciled: [].into(), piece }),
+                    absorbed: Box::new(Absorbed {
+                        source,
+                        as_of: 0,
+                        believed,
+                        unreconciled: [].into(),
+                        piece,
+                        receipts: Vec::new(),
+                    }),
                 },
             );
         }

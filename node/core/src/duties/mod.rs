@@ -18,4 +18,4 @@ pub use missing::missing;
 pub use plan::{Duty, plan};
 pub use progress_report::report;
 pub use shard_report::{SessionsByHome, ShardReport};
-pub use unreplicated::{CopiedUpTo, received_up_to, settle_op};
+pub use unreplicated::{CopiedUpTo, WriteGroup, received_up_to};

@@ -5,6 +5,7 @@ use crate::{
     Key, Op, Record, RegionId, ShardId, Stamp,
     control::{Founding, Region},
     reconciliation::Orphaned,
+    state::{Receipt, Transaction},
     tombstones::Return,
 };
 use std::collections::BTreeSet;
@@ -41,20 +42,40 @@ pub fn received_up_to(home: &Region, by: RegionId, (shard, standing): (ShardId, 
     CopiedUpTo::of(home, (by, shard), standing.has_moved)
 }
 
-/// The operation with which the primary of `home` reconciles one record of region `by`.
-pub fn settle_op(by: RegionId, home: &Region, how: Return, key: &Key, mine: &Record) -> Op {
-    let is_contested =
-        home.lost_successors.keys().chain([&home.id]).any(|other| *other != by && home.is_unsettled(*other));
-    let (home, epoch) = (home.id, home.epoch);
-    let orphan = Orphaned { key: key.clone(), mine: mine.clone(), base: None };
-    // Records with a later epoch than this region's last one were written by others. Its own may have any earlier
-    // epoch.
-    let since = if by != home && Founding::of_epoch(mine.version.epoch).is_beside(Founding::of_epoch(epoch)) {
-        // Two sides of a cut went on alone. The home region may have written since under the epoch that it had before,
-        // so no epoch tells whether its record is older than this one.
-        0
-    } else {
-        mine.version.epoch.saturating_add(1).min(epoch)
-    };
-    Op::Settle { by, home, epoch: since, how, orphans: vec![orphan], is_contested }
+/// What is reconciled in one step: a record, or those that transactions have linked.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct WriteGroup {
+    /// The records as the former primary has left them.
+    pub records: Vec<(Key, Record)>,
+    /// What links them.
+    pub transactions: Vec<Transaction>,
+    /// Their receipts.
+    pub receipts: Vec<Receipt>,
+}
+
+impl WriteGroup {
+    /// A record by itself.
+    pub fn of(record: (Key, Record)) -> Self {
+        Self { records: vec![record], ..Self::default() }
+    }
+
+    /// The operation with which the primary of `home` reconciles these writes of region `by`.
+    pub fn settle_op(self, by: RegionId, home: &Region, how: Return) -> Op {
+        let Self { records, transactions, receipts } = self;
+        let is_contested =
+            home.lost_successors.keys().chain([&home.id]).any(|other| *other != by && home.is_unsettled(*other));
+        let (home, epoch) = (home.id, home.epoch);
+        let written_under = records.iter().map(|(_, mine)| mine.version.epoch).max().unwrap_or(0);
+        // Records with a later epoch than this region's last one were written by others. Its own may have any earlier
+        // epoch.
+        let since = if by != home && Founding::of_epoch(written_under).is_beside(Founding::of_epoch(epoch)) {
+            // Two sides of a cut went on alone. The home region may have written since under the epoch that it had before,
+            // so no epoch tells whether its record is older than this one.
+            0
+        } else {
+            written_under.saturating_add(1).min(epoch)
+        };
+        let orphans = records.into_iter().map(|(key, mine)| Orphaned { key, mine, base: None }).collect();
+        Op::Settle { by, home, epoch: since, how, orphans, is_contested, transactions, receipts }
+    }
 }

@@ -54,8 +54,13 @@ impl MajorityContact {
     pub fn note(&mut self, lease_ms: u64, now_ms: u64) {
         let last_ms = self.last_ms.replace(now_ms);
         if last_ms.is_none_or(|last_ms| now_ms >= last_ms + renewal_ms(lease_ms) + OUTAGE_MS_MIN) {
-            self.recovered_at_ms = now_ms + RECOVERY_MS;
+            self.note_recovering(now_ms);
         }
+    }
+
+    /// Has requests wait for a few seconds, as after an outage.
+    pub fn note_recovering(&mut self, now_ms: u64) {
+        self.recovered_at_ms = now_ms + RECOVERY_MS;
     }
 
     /// The connectivity at `now_ms`.

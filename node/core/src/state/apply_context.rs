@@ -83,8 +83,12 @@ impl ApplyContext<'_> {
             Op::Promise { home, epoch, holders } => Ok(self.promise(home, epoch, &holders)),
             Op::Assume { home, epoch } => self.assume(home, epoch),
             Op::CaughtUp { home, epoch } => Ok(self.caught_up(home, epoch)),
-            Op::Settle { by: _, home, epoch, how, orphans, is_contested } => {
-                self.settle_orphans((home, epoch), how, is_contested, &orphans)
+            Op::Settle { by: _, home, epoch, how, orphans, is_contested, transactions, receipts } => {
+                self.settle_orphans((home, epoch), (how, is_contested), (&transactions, &orphans), &receipts)
+            }
+            Op::ForgetTransactions { slots, before } => {
+                self.state.transactions.retain(|it| it.stamp >= before || !slots.contains(it.slot));
+                Ok(Outcome::Done)
             }
             Op::Release { to, leaves_area } => self.release(key, to, leaves_area),
             Op::ReleaseIf { version, .. } if self.live(key).is_some_and(|record| record.version != version) => {

@@ -4,14 +4,14 @@
 //! below which the sender retries nothing. So memory use depends on the requests in flight and not on the write rate,
 //! and a busy session cannot displace an answer that is still needed.
 
-use super::{SlotAnswer, slot_numbers::SlotNumbers};
+use super::{Footprint, Receipt, SlotAnswer, slot_numbers::SlotNumbers};
 use crate::{
     command::{Outcome, Refusal, Request},
-    ids::{Key, Slot, Stamp},
+    ids::{Key, RegionId, Slot, Stamp},
     query::View,
     session::Fields,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How long an answer is remembered if its sender settles nothing, in ms.
 pub const ANSWER_MS_MAX: u64 = 5 * 60_000;
@@ -50,6 +50,9 @@ const ANSWERS_SWEPT_PER_ORIGIN: usize = 16;
 /// The estimated overhead of a stored answer, in bytes.
 const ANSWER_OVERHEAD_BYTES: u64 = 96;
 
+/// For how long an answer that could travel keeps its keys from moving, in ms. So a key that is being written stays where it is.
+const BUSY_MS: u64 = 750;
+
 /// A remembered answer.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Remembered {
@@ -61,6 +64,8 @@ pub struct Remembered {
     pub outcome: Outcome,
     /// The keys that have to stay in this region, so that a retry finds the answer.
     pub holds: HeldKeys,
+    /// Present if the answer travels with these keys, as a [`Receipt`].
+    pub footprint: Option<Footprint>,
 }
 
 /// See `Remembered::holds`.
@@ -108,8 +113,15 @@ pub struct Answers {
 pub(super) struct AnswerStore {
     known: Answers,
     bytes: u64,
+    index: AnswerIndex,
+}
+
+#[derive(Debug, Default)]
+struct AnswerIndex {
     /// The number of answers of each slot.
     slots: SlotNumbers,
+    /// The hash of each key in a footprint, with the origin and the sequence of its request.
+    keys: BTreeSet<(u64, u64, u64)>,
 }
 
 pub(super) enum Recall {
@@ -120,20 +132,54 @@ pub(super) enum Recall {
 
 impl AnswerStore {
     pub(super) fn of(known: Answers) -> Self {
-        let (mut bytes, mut slots) = (0, SlotNumbers::default());
-        for answer in known.origins.values().flat_map(|origin| origin.answers.values()) {
-            bytes += bytes_of(answer);
-            *slots.get_mut(answer.slot) += 1;
+        let (mut bytes, mut index) = (0, AnswerIndex::default());
+        for (number, origin) in &known.origins {
+            origin
+                .answers
+                .iter()
+                .for_each(|(sequence, answer)| enter(&mut bytes, &mut index, (*number, *sequence), answer));
         }
-        Self { known, bytes, slots }
+        Self { known, bytes, index }
     }
 
-    /// Whether a request that may concern this key may be retried.
-    pub(super) fn may_be_asked(&self, key: &Key) -> bool {
-        self.slots.get(key.slot()) > 0 && self.askers(key).next().is_some()
+    /// Whether a key must not move, because it is being written or a retry would not find its answer. No receipt leaves an area.
+    pub(super) fn is_busy(&self, key: &Key, leaves_area: bool) -> bool {
+        let holds = |answer: &Remembered| match &answer.footprint {
+            Some(_) if !leaves_area => answer.holds(key) && self.known.clock_ms < answer.given_ms + BUSY_MS,
+            _ => answer.holds(key),
+        };
+        self.index.slots.get(key.slot()) > 0
+            && self.known.origins.values().flat_map(|it| it.answers.values()).any(holds)
     }
 
-    /// The origins of those requests.
+    /// The answers whose footprint may have this key.
+    pub(super) fn of_key(&self, key: &Key) -> impl Iterator<Item = (Request, &Outcome, &Footprint)> {
+        self.index.keys.range((key.hash(), 0, 0)..=(key.hash(), u64::MAX, u64::MAX)).filter_map(
+            |&(_, origin, sequence)| {
+                let sender = self.known.origins.get(&origin)?;
+                let answer = sender.answers.get(&sequence)?;
+                Some((
+                    Request { origin, sequence, settled: sender.settled },
+                    &answer.outcome,
+                    answer.footprint.as_ref()?,
+                ))
+            },
+        )
+    }
+
+    pub(super) fn footprint(&self, request: Request) -> Option<&Footprint> {
+        self.known.origins.get(&request.origin)?.answers.get(&request.sequence)?.footprint.as_ref()
+    }
+
+    /// Adds another region's answer. It replaces that of an attempt which a failover has left behind.
+    pub(super) fn import(&mut self, slot: Slot, Receipt { request, outcome, footprint }: Receipt) {
+        if !matches!(self.recall(request), Recall::Settled) && self.footprint(request) != Some(&footprint) {
+            let holds = if let [(key, _)] = &footprint.keys[..] { HeldKeys::Hash(key.hash()) } else { HeldKeys::Slot };
+            self.remember(request, (slot, holds, Some(footprint)), &outcome);
+        }
+    }
+
+    /// The origins of the requests that may concern this key, and may be retried.
     pub(super) fn askers(&self, key: &Key) -> impl Iterator<Item = u64> {
         let has = move |origin: &SenderAnswers| origin.answers.values().any(|answer| answer.holds(key));
         self.known.origins.iter().filter(move |(_, origin)| has(origin)).map(|(number, _)| *number)
@@ -157,7 +203,7 @@ impl AnswerStore {
         if request.settled > origin.settled {
             origin.settled = request.settled;
             while let Some(first) = origin.answers.first_entry().filter(|first| *first.key() < request.settled) {
-                leave(&mut self.bytes, &mut self.slots, &first.remove());
+                leave(&mut self.bytes, &mut self.index, (request.origin, *first.key()), &first.remove());
             }
         }
         match origin.answers.get(&request.sequence) {
@@ -176,7 +222,12 @@ impl AnswerStore {
     /// Remembers an answer, also if it is a refusal: a request that was refused must not succeed later through a
     /// delayed copy. Requests that could not be decided because fields were not in memory, or not readable, are decided
     /// anew.
-    pub(super) fn remember(&mut self, request: Request, slot: Slot, holds: HeldKeys, outcome: &Outcome) {
+    pub(super) fn remember(
+        &mut self,
+        request: Request,
+        (slot, holds, footprint): (Slot, HeldKeys, Option<Footprint>),
+        outcome: &Outcome,
+    ) {
         let is_undecided =
             matches!(outcome, Outcome::Refused(Refusal::NotHere | Refusal::Unprepared | Refusal::UsedBefore { .. }));
         if request.origin == 0 || is_undecided {
@@ -186,24 +237,28 @@ impl AnswerStore {
         let origin = self.known.origins.entry(request.origin).or_default();
         origin.settled = origin.settled.max(request.settled);
         origin.heard_ms = given_ms;
-        let answer = Remembered { slot, given_ms, outcome: outcome.clone(), holds };
-        self.bytes += bytes_of(&answer);
-        *self.slots.get_mut(slot) += 1;
-        if let Some(replaced) = origin.answers.insert(request.sequence, answer) {
-            leave(&mut self.bytes, &mut self.slots, &replaced);
+        let (id, answer) = (
+            (request.origin, request.sequence),
+            Remembered { slot, given_ms, outcome: outcome.clone(), holds, footprint },
+        );
+        if let Some(replaced) = origin.answers.get(&request.sequence) {
+            leave(&mut self.bytes, &mut self.index, id, replaced);
         }
+        enter(&mut self.bytes, &mut self.index, id, &answer);
+        origin.answers.insert(request.sequence, answer);
     }
 
     /// Removes and returns the answers for sessions in a slot, because the slot moves to another shard.
     pub(super) fn take_slot(&mut self, slot: Slot) -> Vec<SlotAnswer> {
         let mut taken = Vec::new();
-        if self.slots.get(slot) == 0 {
+        if self.index.slots.get(slot) == 0 {
             return taken;
         }
         for (&number, origin) in &mut self.known.origins {
             for (sequence, answer) in origin.answers.extract_if(.., |_, answer| answer.slot == slot) {
-                leave(&mut self.bytes, &mut self.slots, &answer);
-                taken.push(SlotAnswer { origin: number, settled: origin.settled, sequence, outcome: answer.outcome });
+                leave(&mut self.bytes, &mut self.index, (number, sequence), &answer);
+                let Remembered { outcome, footprint, .. } = answer;
+                taken.push(SlotAnswer { origin: number, settled: origin.settled, sequence, outcome, footprint });
             }
         }
         taken
@@ -211,11 +266,11 @@ impl AnswerStore {
 
     /// Adds answers for sessions in a slot that has moved here, as if they had been given now.
     pub(super) fn put_slot(&mut self, slot: Slot, answers: Vec<SlotAnswer>) {
-        for SlotAnswer { origin, settled, sequence, outcome } in answers {
+        for SlotAnswer { origin, settled, sequence, outcome, footprint } in answers {
             let request = Request { origin, sequence, settled };
             // Requests that are settled on either shard are not retried.
             if let Recall::New = self.recall(request) {
-                self.remember(request, slot, HeldKeys::Slot, &outcome);
+                self.remember(request, (slot, HeldKeys::Slot, footprint), &outcome);
             }
         }
     }
@@ -251,7 +306,7 @@ impl AnswerStore {
         if !shares_room && self.bytes > ANSWERS_BYTES_MAX {
             self.make_room();
         }
-        let Self { known: Answers { origins, swept, clock_ms }, bytes, slots } = self;
+        let Self { known: Answers { origins, swept, clock_ms }, bytes, index } = self;
         for _ in 0..ORIGINS_SWEPT_PER_APPLY {
             let Some((&number, origin)) = origins.range_mut(*swept..).next() else {
                 *swept = 0;
@@ -265,7 +320,7 @@ impl AnswerStore {
                 if !old(first.get().given_ms) && !is_pushed_out {
                     break;
                 }
-                leave(bytes, slots, &first.remove());
+                leave(bytes, index, (number, *first.key()), &first.remove());
             }
             if origin.answers.is_empty() && old(origin.heard_ms) {
                 origins.remove(&number);
@@ -274,11 +329,13 @@ impl AnswerStore {
         }
     }
 
-    /// Keeps of all answers only that they were given.
-    pub(super) fn forget_contents(&mut self) {
+    /// Keeps of the answers of the regions that are `chosen` only that they were given. `None` stands for this one.
+    pub(super) fn forget_contents(&mut self, chosen: impl Fn(Option<RegionId>) -> bool) {
         let mut known = std::mem::take(&mut self.known);
         let answers = known.origins.values_mut().flat_map(|origin| origin.answers.values_mut());
-        answers.for_each(|answer| forget_contents(&mut answer.outcome));
+        answers
+            .filter(|answer| chosen(answer.footprint.as_ref().map(|it| it.region)))
+            .for_each(|answer| forget_contents(&mut answer.outcome));
         *self = Self::of(known);
     }
 
@@ -287,7 +344,9 @@ impl AnswerStore {
     /// Only a sender without large answers loses whole ones.
     fn make_room(&mut self) {
         let size = |origin: &SenderAnswers| origin.answers.values().map(bytes_of).sum::<u64>();
-        let Some((_, origin)) = self.known.origins.iter_mut().max_by_key(|(_, origin)| size(origin)) else { return };
+        let Some((&number, origin)) = self.known.origins.iter_mut().max_by_key(|(_, origin)| size(origin)) else {
+            return;
+        };
         // The sender certainly waits for the lowest request that it has not settled. It may have the other answers.
         let (settled, enough) = (origin.settled, self.bytes.saturating_sub(ROOM_BYTES));
         let mut sequences: Vec<u64> = origin.answers.keys().copied().collect();
@@ -304,7 +363,7 @@ impl AnswerStore {
         }
         for sequence in sequences.iter().filter(|_| !shortened) {
             let Some(answer) = origin.answers.remove(sequence) else { break };
-            leave(&mut self.bytes, &mut self.slots, &answer);
+            leave(&mut self.bytes, &mut self.index, (number, *sequence), &answer);
             if self.bytes <= enough {
                 break;
             }
@@ -347,19 +406,33 @@ pub(super) fn needs_record(outcome: &Outcome) -> bool {
     }
 }
 
-/// Updates the counts for a removed answer.
-fn leave(bytes: &mut u64, slots: &mut SlotNumbers, answer: &Remembered) {
+/// Updates the counts and the index for a new answer.
+fn enter(bytes: &mut u64, index: &mut AnswerIndex, (origin, sequence): (u64, u64), answer: &Remembered) {
+    *bytes += bytes_of(answer);
+    *index.slots.get_mut(answer.slot) += 1;
+    index.keys.extend(keys_of(answer).map(|key| (key.hash(), origin, sequence)));
+}
+
+/// The same for a removed one.
+fn leave(bytes: &mut u64, index: &mut AnswerIndex, (origin, sequence): (u64, u64), answer: &Remembered) {
     *bytes = bytes.saturating_sub(bytes_of(answer));
-    let left = slots.get_mut(answer.slot);
+    let left = index.slots.get_mut(answer.slot);
     *left = left.saturating_sub(1);
+    for key in keys_of(answer) {
+        index.keys.remove(&(key.hash(), origin, sequence));
+    }
+}
+
+fn keys_of(answer: &Remembered) -> impl Iterator<Item = &Key> {
+    answer.footprint.iter().flat_map(|footprint| &footprint.keys).map(|(key, _)| key)
 }
 
 fn bytes_of(answer: &Remembered) -> u64 {
-    ANSWER_OVERHEAD_BYTES + weight(&answer.outcome)
+    ANSWER_OVERHEAD_BYTES * (1 + keys_of(answer).count() as u64) + weight(&answer.outcome)
 }
 
 /// The approximate memory that an outcome uses besides its own size.
-fn weight(outcome: &Outcome) -> u64 {
+pub(super) fn weight(outcome: &Outcome) -> u64 {
     const EACH: u64 = 32;
     match outcome {
         Outcome::Done | Outcome::Nothing | Outcome::Count(_) | Outcome::Score(_) => 0,

@@ -18,6 +18,7 @@ impl State {
     pub fn remembered(&self, request: Request) -> Option<Outcome> {
         let sender = self.answers.known().origins.get(&request.origin)?;
         match sender.answers.get(&request.sequence) {
+            Some(known) if known.footprint.as_ref().is_some_and(|it| it.region != self.region) => None,
             Some(known) => Some(known.outcome.clone()).filter(|outcome| !needs_record(outcome)),
             None => (request.sequence < sender.settled).then_some(Outcome::Refused(Refusal::Gone)),
         }

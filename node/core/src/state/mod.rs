@@ -35,10 +35,13 @@ mod number;
 mod outbox;
 mod prepared;
 mod read;
+mod receipts;
+mod recent_transactions;
 mod records;
 mod region_return;
 mod residency;
 pub mod revocations;
+mod rewrites;
 mod session_move;
 mod sessions;
 mod sets;
@@ -53,6 +56,7 @@ mod strings;
 mod tests;
 mod tombstone_collection;
 mod tombstone_move;
+mod torn_transactions;
 mod touches;
 mod transaction;
 mod transient;
@@ -72,6 +76,8 @@ pub use home_listing::HomePlace;
 pub use index::Usage;
 pub use lists::{list_of, list_place};
 pub use outbox::Outbox;
+pub use receipts::{Footprint, Rank, Receipt};
+pub use recent_transactions::{LinkedKeys, Transaction};
 pub use region_return::{ORPHANS_BYTES_PER_APPLY_MAX, ORPHANS_PER_APPLY_MAX};
 pub use revocations::{Revocation, RevocationChanges, UserRevocation, UserRevocations};
 pub use session_move::PendingMove;
@@ -104,7 +110,7 @@ use revocations::Revocations;
 use slot_numbers::SlotNumbers;
 use slots::Slots;
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
 };
 
@@ -232,6 +238,8 @@ pub struct State {
     given: BTreeMap<Key, RegionId>,
     /// This shard's unreconciled writes that other regions' records have replaced.
     outbox: Outbox,
+    /// Those that other regions may lack, oldest first.
+    transactions: VecDeque<Transaction>,
     /// Clears that sessions of lost regions may have missed.
     clears: Clears,
     /// By home region: when the latest record was written that a copy or a catch-up has brought. No cursor accounts for those.
@@ -282,7 +290,15 @@ impl State {
         self.collect_tombstones(stamp);
         self.answers.sweep(self.edition < Edition::Format4 || self.plants.has(Bug::AnswersShareRoom));
         let Command { request, key, rules, touched, op } = command;
-        match self.answers.recall(request) {
+        let recalled = self.answers.recall(request);
+        if matches!(recalled, Recall::Known(_)) && self.answers.footprint(request).is_some() {
+            // The result has travelled with the session. Only its primary knows which leases and regions a reply must wait for.
+            if let Some(refusal) = self.elsewhere(&key, &op) {
+                return Outcome::Refused(refusal);
+            }
+            self.announce_inherited(request, effects);
+        }
+        match recalled {
             Recall::Known(outcome) if needs_record(&outcome) => return Outcome::Refused(self.conflict(&key)),
             Recall::Known(outcome) => return outcome,
             Recall::Settled => return Outcome::Refused(Refusal::Gone),
@@ -306,15 +322,23 @@ impl State {
             matches!(&op, Op::Exec { steps, .. } if matches!(steps.first(), Some((_, Op::Remember { .. }))));
         let mut named = Vec::new();
         op.push_keys(&mut named);
-        let has_one_key = named.into_iter().all(|other| *other == key) && !op.concerns_no_session();
+        let has_one_key = named.iter().all(|other| **other == key) && !op.concerns_no_session();
+        let is_tracked = context.state.may_be_handed_over(&rules, &op);
+        let named = is_tracked.then(|| BTreeSet::from_iter(named.into_iter().chain([&key]).cloned()));
+        let (first, has_steps) = (context.effects.len(), matches!(op, Op::Exec { .. } | Op::Prepared { .. }));
         let checked =
             context.state.check_not_replaced(&rules, &key, &op).and_then(|()| context.check_readable(&key, &op));
         let outcome = checked.and_then(|()| context.run(&key, op));
         let outcome = outcome.unwrap_or_else(Outcome::Refused);
+        if is_tracked && has_steps {
+            context.continue_rewritten(first);
+        }
+        named.iter().for_each(|named| self.note_transaction(named, &effects[first..]));
         if !is_program || outcome != Outcome::Nothing || self.edition < Edition::Format13 {
             let is_exact = has_one_key && self.edition >= Edition::Format13;
             let holds = if is_exact { HeldKeys::Hash(key.hash()) } else { HeldKeys::Slot };
-            self.answers.remember(request, key.slot(), holds, &outcome);
+            let footprint = named.map(|named| self.footprint(&named, &effects[first..]));
+            self.answers.remember(request, (key.slot(), holds, footprint), &outcome);
         }
         outcome
     }

@@ -66,6 +66,11 @@ impl ApplyContext<'_> {
         seen: &[(Key, Option<Version>)],
         steps: Vec<(Key, Op)>,
     ) -> Result<Outcome, Refusal> {
+        let watched = Vec::from_iter(seen.iter().filter(|(_, version)| crate::watch::is_of_missing(*version)).cloned());
+        // Preparing it again would not help.
+        if !self.are_unchanged(&watched) {
+            return Ok(Outcome::Nothing);
+        }
         if !self.are_unchanged(seen) {
             return Err(Refusal::Unprepared);
         }

@@ -10,7 +10,7 @@
 //! have: see [`crate::control::WayBack`].
 
 use super::{
-    ENDED_PER_APPLY_MAX, Edition, Event, State,
+    ENDED_PER_APPLY_MAX, Edition, Event, Receipt, State, Transaction,
     apply_context::ApplyContext,
     conflict_log::{Conflict, JOURNAL, Side},
     streams::told_as,
@@ -46,26 +46,32 @@ impl ApplyContext<'_> {
     pub(super) fn settle_orphans(
         &mut self,
         (home, epoch): (RegionId, u32),
-        how: Return,
-        is_contested: bool,
-        orphans: &[Orphaned],
+        (how, is_contested): (Return, bool),
+        (transactions, orphans): (&[Transaction], &[Orphaned]),
+        receipts: &[Receipt],
     ) -> Result<Outcome, Refusal> {
         let orphans = &orphans[..count_within_bounds(orphans)];
         if orphans.iter().any(|orphan| self.state.records.get(&orphan.key).is_some_and(|record| record.is_cold())) {
             return Err(Refusal::NotHere);
         }
         let is_revised = self.state.edition >= Edition::Format4;
+        // Each key of a group may last have been written under another epoch.
+        let epoch_after = |mine: &Record| {
+            if transactions.is_empty() { epoch } else { epoch.min(mine.version.epoch.saturating_add(1)) }
+        };
+        let loses = |orphan: &Orphaned| matches!(self.decide(orphan, how, epoch_after(&orphan.mine)), Settled::Journaled { loser, .. } if loser == orphan.mine);
+        let is_rejected = !transactions.is_empty() && self.would_tear((transactions, orphans), epoch, loses);
         let mut tally = Tally::default();
-        for Orphaned { key, mine, base } in orphans {
+        for orphan @ Orphaned { key, mine, .. } in orphans {
             self.supersede_stale_expiry(key, mine);
-            let (current, edition) = (self.state.records.get(key), self.state.edition);
-            let orphan = Orphan { mine, base: base.as_ref(), current: current.as_deref(), edition };
-            let settled = match how {
-                // Nobody destroys entries of the journal.
-                Return::Copy if key.namespace() != JOURNAL || !is_revised => retire(orphan, epoch, self.stamp),
-                Return::Merge | Return::Copy => settle(orphan, epoch, self.stamp),
-            };
-            let settled = if is_revised { amended(key, settled, current.as_deref()) } else { settled };
+            let (mut current, epoch) = (self.state.records.get(key), epoch_after(mine));
+            let mut settled = self.decide(orphan, how, epoch);
+            if is_rejected && let Some(kept) = self.reject(key, &settled, current.as_deref()) {
+                let event = told_as(&kept);
+                self.place_given(key, kept, event, home);
+                (current, settled) =
+                    (self.state.records.get(key), Settled::Journaled { record: None, loser: mine.clone() });
+            }
             tally.count(&settled);
             if matches!(settled, Settled::Journaled { .. }) {
                 let (mine, theirs) = (Side::of(mine), current.as_deref().map(Side::of));
@@ -78,6 +84,13 @@ impl ApplyContext<'_> {
                 let event = told_as(&record);
                 self.place_given(key, record, event, home);
             }
+            // Of two that have redeemed one code, only the one that was answered here may succeed.
+            let was_taken = mine.life != Life::Live
+                && current.as_ref().is_some_and(|it| it.life != Life::Live && it.version.epoch >= epoch);
+            if !is_rejected && !was_taken && current.as_ref().is_none_or(|it| it.rank() != mine.rank()) {
+                let own = receipts.iter().filter(|it| it.footprint.keys.iter().any(|(other, _)| other == key));
+                self.state.accept_receipts(own.cloned().collect(), &[(key.clone(), mine.rank())].into());
+            }
             if current.is_none() {
                 self.clear_late_arrival(key);
             }
@@ -88,6 +101,18 @@ impl ApplyContext<'_> {
             }
         }
         Ok(Outcome::Settled(tally))
+    }
+
+    fn decide(&self, Orphaned { key, mine, base }: &Orphaned, how: Return, epoch: u32) -> Settled {
+        let (current, edition) = (self.state.records.get(key), self.state.edition);
+        let (orphan, is_revised) =
+            (Orphan { mine, base: base.as_ref(), current: current.as_deref(), edition }, edition >= Edition::Format4);
+        let settled = match how {
+            // Nobody destroys entries of the journal.
+            Return::Copy if key.namespace() != JOURNAL || !is_revised => retire(orphan, epoch, self.stamp),
+            Return::Merge | Return::Copy => settle(orphan, epoch, self.stamp),
+        };
+        if is_revised { amended(key, settled, current.as_deref()) } else { settled }
     }
 
     /// Writes an orphan again under this shard's epoch, if it is the session's current version.

@@ -122,12 +122,16 @@ impl ApplyContext<'_> {
                 }
             }
         }
-        if next.tightened > state.residency.tightened && state.rights.values().any(Right::has_changed_hands) {
-            // Only a failover leaves answers here about sessions of another area. They would outlast the erasure, and an answer does not
-            // say which session it is about.
-            state.answers.forget_contents();
+        if next.tightened > state.residency.tightened {
+            // Failovers and receipts leave answers here about sessions of another area, which would outlast the erasure.
+            let (has_failed_over, here) = (state.rights.values().any(Right::has_changed_hands), state.region);
+            let is_foreign =
+                |by: Option<RegionId>| has_failed_over || by.is_some_and(|by| !next.is_same_area(here, by));
+            state.answers.forget_contents(is_foreign);
             let aside = state.slots.belongings.values_mut().flat_map(|slot| &mut slot.answers);
-            aside.for_each(|answer| forget_contents(&mut answer.outcome));
+            aside
+                .filter(|answer| is_foreign(answer.footprint.as_ref().map(|it| it.region)))
+                .for_each(|answer| forget_contents(&mut answer.outcome));
         }
         // A page that was asked for before lacks what may be held from now on.
         state.swept_at = self.stamp;

@@ -86,8 +86,7 @@ impl ApplyContext<'_> {
         if record.home == to && self.state.edition >= Edition::Format13 {
             return Ok(Outcome::Nothing);
         }
-        // A retry would not find the session here, and the new home region does not have the remembered answer.
-        if self.state.answers.may_be_asked(key) {
+        if self.state.answers.is_busy(key, self.state.residency.is_abroad(to, key, &record)) {
             return Err(Refusal::Busy);
         }
         let is_legacy = self.state.edition < Edition::Format12;

@@ -34,6 +34,8 @@ pub struct SlotAnswer {
     pub sequence: u64,
     /// The answer.
     pub outcome: Outcome,
+    /// See [`super::Remembered::footprint`].
+    pub footprint: Option<super::Footprint>,
 }
 
 /// Everything that belongs to a slot besides its records.
@@ -55,6 +57,8 @@ pub struct SlotMetadata {
     pub held: BTreeMap<RegionId, Stamp>,
     /// Sessions that were given to other home regions, with the home region that each of them left.
     pub given: Vec<(Key, RegionId)>,
+    /// Its transactions that other regions may lack.
+    pub transactions: Vec<super::Transaction>,
 }
 
 /// A part of some slots, in key order.
@@ -239,13 +243,15 @@ impl State {
             revocations: revocations.into_iter().map(|((namespace, user), known)| (namespace, user, known)).collect(),
             held: self.held_of_all(),
             given: take_out(&mut self.given, slot),
+            transactions: self.transactions.iter().filter(|it| it.slot == slot).cloned().collect(),
         };
+        self.transactions.retain(|it| it.slot != slot);
         self.slots.belongings.insert(slot, belongings);
     }
 
     /// Starts serving a slot that was kept aside.
     fn bring_back(&mut self, slot: Slot, was_away: bool) {
-        let SlotMetadata { sequence, stamp: _, answers, departures, arrivals, revocations, held, given } =
+        let SlotMetadata { sequence, stamp: _, answers, departures, arrivals, revocations, held, given, transactions } =
             self.slots.belongings.remove(&slot).unwrap_or_default();
         for (namespace, user, revocation) in revocations {
             self.revocations.learn(namespace, &self.residency.revoked_as(namespace, &user), &revocation);
@@ -266,6 +272,7 @@ impl State {
         self.answers.put_slot(slot, answers);
         self.moves.departures.extend(departures);
         self.given.extend(given);
+        self.transactions.extend(transactions);
         for (from, arrival, closed) in arrivals {
             // This shard may have the note of a later rename from the same id, into another slot. Without it, that
             // session would arrive again if the step is repeated.
@@ -309,7 +316,7 @@ impl SlotMetadata {
     /// Hashes request ids and versions instead of contents: a request has only one answer, and a version can be moved
     /// only once.
     fn digest(&self) -> u64 {
-        let Self { sequence, stamp, answers, departures, arrivals, revocations, held, given } = self;
+        let Self { sequence, stamp, answers, departures, arrivals, revocations, held, given, transactions: _ } = self;
         let answers = answers.iter().map(|answer| digest::mixed([1, answer.origin, answer.sequence, answer.settled]));
         let departures = departures.iter().map(|(key, departure)| {
             let waits = u64::from(departure.view.is_some());

@@ -1,7 +1,7 @@
 //! Everything that a snapshot of a shard contains besides the records.
 
 use super::{
-    Answers, Clears, Lacking, Moves, Outbox, Right, SlotMetadata, State,
+    Answers, Clears, Lacking, Moves, Outbox, Right, SlotMetadata, State, Transaction,
     cold_fields::FieldCache,
     deduplication::AnswerStore,
     index::Index,
@@ -61,6 +61,8 @@ pub struct Meta {
     pub clears: Clears,
     /// By home region: when the latest record was written that a copy or a catch-up has brought.
     pub copied: BTreeMap<RegionId, Stamp>,
+    /// The transactions that other regions may lack.
+    pub transactions: Vec<Transaction>,
 }
 
 impl State {
@@ -93,6 +95,7 @@ impl State {
             outbox: self.outbox.clone(),
             clears: self.clears.clone(),
             copied: self.copied.clone(),
+            transactions: self.transactions.iter().cloned().collect(),
         }
     }
 
@@ -119,6 +122,7 @@ impl State {
             outbox,
             clears,
             copied,
+            transactions,
         } = meta;
         let mut warmth = FieldCache::default();
         let mut records = records.into_iter().inspect(|(_, record)| warmth.enter(record)).collect();
@@ -135,6 +139,7 @@ impl State {
             outbox,
             clears,
             copied,
+            transactions: transactions.into(),
             swept,
             swept_at,
             last_stamp,

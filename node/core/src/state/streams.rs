@@ -71,7 +71,7 @@ impl State {
     /// Tombstones that this shard has dropped already are no reason to refuse one, and are left out. Their source keeps
     /// them until this shard has followed it further, so both would wait for ever.
     pub fn admit(&self, mut absorbed: Absorbed) -> Result<Absorbed, Refusal> {
-        let Absorbed { source, believed, piece, .. } = &mut absorbed;
+        let Absorbed { source, believed, piece, receipts, .. } = &mut absorbed;
         let sender = (source.region, &*believed);
         match piece {
             Piece::Changes { records, .. } | Piece::Page { records, .. } => {
@@ -94,6 +94,8 @@ impl State {
             let keys: BTreeSet<&Key> = records.iter().map(|(key, _)| key).collect();
             edits.retain(|key, _| keys.contains(key));
         }
+        let may_hold = |(key, _): &(Key, _)| self.residency.allows(self.region, key.namespace(), source.region);
+        receipts.retain(|receipt| receipt.footprint.keys.iter().all(may_hold));
         Ok(absorbed)
     }
 
@@ -222,8 +224,18 @@ impl State {
 }
 
 impl ApplyContext<'_> {
-    pub(super) fn absorb(&mut self, absorbed: Absorbed) -> Result<Outcome, Refusal> {
-        let Absorbed { source, as_of, believed, unreconciled, piece } = absorbed;
+    pub(super) fn absorb(&mut self, mut absorbed: Absorbed) -> Result<Outcome, Refusal> {
+        let receipts = std::mem::take(&mut absorbed.receipts);
+        let records = if receipts.is_empty() { &[] } else { absorbed.piece.records() };
+        // A record that is here already has come with its receipts, or reconciliation has refused them.
+        let is_new =
+            |(key, record): &&(Key, Record)| self.state.records.get(key).is_none_or(|it| it.rank() != record.rank());
+        let received = records.iter().filter(is_new).map(|(key, record)| (key.clone(), record.rank())).collect();
+        self.absorb_piece(absorbed).inspect(|_| self.state.accept_receipts(receipts, &received))
+    }
+
+    fn absorb_piece(&mut self, absorbed: Absorbed) -> Result<Outcome, Refusal> {
+        let Absorbed { source, as_of, believed, unreconciled, piece, receipts: _ } = absorbed;
         let known = self.state.progress(source);
         let sender = (source.region, &believed);
         let (progress, changed) = match piece {

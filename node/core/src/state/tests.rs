@@ -115,7 +115,9 @@ fn copy_of_slots(source: &State, begin: FeedCursor, slots: SlotSet) -> Piece {
 }
 
 fn absorbing(source: Source, as_of: u64, believed: HomeEpochs, piece: Piece) -> Op {
-    Op::Absorb { absorbed: Box::new(Absorbed { source, as_of, believed, unreconciled: [].into(), piece }) }
+    Op::Absorb {
+        absorbed: Box::new(Absorbed { source, as_of, believed, unreconciled: [].into(), piece, receipts: Vec::new() }),
+    }
 }
 
 /// Creates a session whose login has read this revocation epoch of its user.

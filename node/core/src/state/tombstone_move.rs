@@ -77,7 +77,9 @@ impl ApplyContext<'_> {
             return Ok(Outcome::Nothing);
         }
         // Retries and the last steps of a rename between shards find this shard by the tombstone.
-        if self.state.answers.may_be_asked(key) || self.state.moves.departures.contains_key(key) {
+        if self.state.answers.is_busy(key, !self.state.residency.allows(to, key.namespace(), self.state.region))
+            || self.state.moves.departures.contains_key(key)
+        {
             return Err(Refusal::Busy);
         }
         // From now on, the shard is not alone.

@@ -5,8 +5,10 @@ use crate::{
     answer_room::AnswerRoom,
     command::{Op, Outcome, Refusal},
     ids::Key,
+    key_leases::is_absent,
     query::{Projection, View},
     session::Version,
+    watch::is_as_watched,
 };
 
 impl ApplyContext<'_> {
@@ -30,7 +32,13 @@ impl ApplyContext<'_> {
 
     /// Whether these sessions still have these versions; `None` stands for no live session.
     pub(super) fn are_unchanged(&mut self, seen: &[(Key, Option<Version>)]) -> bool {
-        seen.iter().all(|(key, version)| self.live(key).map(|record| record.version) == *version)
+        seen.iter().all(|(key, seen)| {
+            let live = self.live(key).map(|record| record.version);
+            // Other regions may have collected such a tombstone, so a read may not have shown it.
+            let ended = self.state.records.get(key).filter(|record| !is_absent(Some(record), self.stamp));
+            live == *seen
+                || self.state.edition >= Edition::Format14 && is_as_watched(*seen, live, ended.map(|it| it.incarnation))
+        })
     }
 
     pub(super) fn read(&mut self, key: &Key, projection: &Projection) -> Result<Outcome, Refusal> {

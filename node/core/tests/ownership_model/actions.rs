@@ -89,7 +89,15 @@ impl Action {
         let mut all = Vec::with_capacity(128);
         all.extend([Self::PassDeadline, Self::Lead { silent: Silent::Nobody }, Self::Lead { silent: Silent::Fenced }]);
         for at in REGIONS {
-            let requests = [Request::Write, Request::Touch, Request::Destroy].into_iter();
+            let requests = [
+                Request::Write,
+                Request::Touch,
+                Request::Destroy,
+                Request::Named,
+                Request::Retry,
+                Request::Transaction,
+            ]
+            .into_iter();
             all.extend(requests.chain(REGIONS.map(Request::Move)).map(|request| Self::Request { at, request }));
             all.extend(REGIONS.map(|home| {
                 if bounds.atomic_duties { Self::CompleteDuty { at, home } } else { Self::Drive { at, home } }
@@ -151,6 +159,9 @@ impl Action {
             Self::Request { request: Request::Touch, .. } => &mut budget.touches,
             Self::Request { request: Request::Destroy, .. } => &mut budget.destroys,
             Self::Request { request: Request::Move(_), .. } => &mut budget.moves,
+            Self::Request { request: Request::Named, .. } => &mut budget.named_writes,
+            Self::Request { request: Request::Retry, .. } => &mut budget.retries,
+            Self::Request { request: Request::Transaction, .. } => &mut budget.transactions,
             Self::PassDeadline => &mut budget.expiries,
             Self::Resync { .. } => &mut budget.resyncs,
             Self::RestartDriver { .. } => &mut budget.restarts,

@@ -44,6 +44,11 @@ pub struct Budget {
     /// Uses that only extend the idle deadline.
     pub touches: u8,
     pub destroys: u8,
+    /// At most 1 of the two: a write with a request id, or one that also sets a second key.
+    pub named_writes: u8,
+    pub transactions: u8,
+    /// The named write is sent again, to any primary.
+    pub retries: u8,
     /// At most 1: the session's first idle deadline passes.
     pub expiries: u8,
     pub moves: u8,

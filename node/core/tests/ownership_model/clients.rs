@@ -6,7 +6,7 @@
 use crate::{
     control::has_lease,
     interning::{Interned, cached},
-    shard::{KEY, Shard},
+    shard::{KEY, SECOND_KEY, Shard},
     world::{PerRegion, START, World},
 };
 use sojourn_core::{Body, Condition, Expiry, Fields, Op, Outcome, Record, RegionId, Stamp, control::Acting};
@@ -25,6 +25,12 @@ const PAUSE_MS: u64 = 100;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Request {
     Write,
+    /// A write with a request id.
+    Named,
+    /// The same request again.
+    Retry,
+    /// A write that also creates a second key.
+    Transaction,
     Touch,
     Destroy,
     Move(RegionId),
@@ -40,6 +46,9 @@ pub struct History {
     /// Values that a write or an expiry has replaced in full knowledge of them.
     pub replaced: Values,
     pub is_destroyed: bool,
+    /// The value of the named write or the transaction, and those that were written on top of it.
+    pub derived: Values,
+    pub is_applied_twice: bool,
     pub binding: PerRegion<Binding>,
 }
 
@@ -81,23 +90,42 @@ pub fn request(world: &mut World, at: RegionId, request: Request) -> Option<()> 
         return None;
     }
     let history = &mut world.history;
+    let (asked, has_it) = (request, history.derived.contains(value));
+    if request == Request::Retry {
+        (history.derived != Values::default()).then_some(())?;
+        let shard = cached((region.shard, request, history.last_value + 1, world.now), acknowledge)?;
+        let is_recognised = value_of(&*shard.session()?) == Some(value);
+        history.is_applied_twice |= has_it && !is_recognised;
+        if is_recognised {
+            world.regions[at].shard = shard;
+            return Some(());
+        }
+    }
+    let is_marked = matches!(request, Request::Named | Request::Retry | Request::Transaction);
+    let request = if is_marked { Request::Write } else { request };
+    history.derived.insert_if(is_marked || has_it && request == Request::Write, history.last_value + 1);
     history.last_value += u8::from(request == Request::Write);
     history.replaced.insert_if(request == Request::Write, value);
     history.binding[at].outdated.insert_if(is_appointed && matches!(request, Request::Write | Request::Destroy), value);
     history.is_destroyed |= request == Request::Destroy;
     history.binding[at].has_renewed |= is_appointed && matches!(request, Request::Write | Request::Touch);
-    world.regions[at].shard = cached((region.shard, request, history.last_value, world.now), acknowledge)?;
+    world.regions[at].shard = cached((region.shard, asked, history.last_value, world.now), acknowledge)?;
     Some(())
 }
 
 fn acknowledge((shard, request, value, now): (Interned<Shard>, Request, Value, Stamp)) -> Option<Interned<Shard>> {
     let op = match request {
-        Request::Write => set(value, RENEWED_IDLE_MS, Condition::IfPresent),
+        Request::Write | Request::Named | Request::Retry => set(value, RENEWED_IDLE_MS, Condition::IfPresent),
+        Request::Transaction => {
+            let steps =
+                [&KEY, &SECOND_KEY].map(|key| ((**key).clone(), set(value, RENEWED_IDLE_MS, Condition::Always)));
+            Op::Exec { watched: Vec::new(), steps: steps.into() }
+        }
         Request::Touch => Op::Touch,
         Request::Destroy => Op::Destroy,
         Request::Move(to) => Op::Release { to, leaves_area: true },
     };
-    let (shard, outcome) = shard.log(op, now);
+    let (shard, outcome) = shard.log_as(u64::from(matches!(request, Request::Named | Request::Retry)), op, now);
     (!matches!(outcome, Outcome::Refused(_) | Outcome::Nothing)).then_some(shard)
 }
 

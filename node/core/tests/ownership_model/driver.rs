@@ -12,7 +12,7 @@ use sojourn_core::{
     Op, Outcome, RegionId, Stamp,
     change_stream::{Absorbed, Piece, Span},
     control::{self, ControlCommand, ControlState, WayBack},
-    duties::{Believed, Duty, missing, plan, received_up_to, report, settle_op},
+    duties::{Believed, Duty, WriteGroup, missing, plan, received_up_to, report},
     reconciliation::Tally,
     state::Edition,
     stream_admission::{cleared_homes, may_be_fenced, unreconciled_homes},
@@ -185,9 +185,15 @@ fn unreplicated_writes(view: &ControlState, shard: &Shard, home: RegionId, to: R
         records.retain(|(key, record)| copied.excludes(key, record, &changed));
     }
     records.retain(|(key, record)| view.residency.tells((here, to), key, record));
-    records.into_iter().map(move |(key, record)| {
-        let key = view.residency.told_under(to, &key, &record);
-        settle_op(here, &view.regions[&home], view.regions[&here].returns_by(), &key, &record)
+    let (mut records, mut groups) = (owned(records), Vec::new());
+    for linked in shard.state.linked_keys(&Vec::from_iter(records.iter().map(|(key, _)| key)), copied.stamp) {
+        let records = records.extract_if(.., |(key, _)| linked.keys.contains(key)).collect();
+        groups.push(WriteGroup { records, transactions: linked.transactions, receipts: Vec::new() });
+    }
+    groups.into_iter().chain(records.into_iter().map(WriteGroup::of)).map(move |mut group| {
+        group.receipts = shard.state.receipts_for(to, &group.records, |_| true);
+        group.records.iter_mut().for_each(|(key, record)| *key = view.residency.told_under(to, key, record));
+        group.settle_op(here, &view.regions[&home], view.regions[&here].returns_by())
     })
 }
 
@@ -209,6 +215,7 @@ fn pull(
     }
     let page = source.state.held_page((home, shard.state.region()), since, &Span::all_after(None), ONE_PAGE);
     let records = owned(page.records);
+    let receipts = source.state.receipts_for(shard.state.region(), &records, |_| true);
     let (here, source) = (shard.state.region(), source.source());
     let (parts, unreconciled) = if shard.state.edition < Edition::Format12 {
         (believed.parts(home, records), [].into())
@@ -220,7 +227,14 @@ fn pull(
     };
     parts.into_iter().try_fold(shard, |shard, (believed, records)| {
         let piece = Piece::Held { asked: now, home, epoch, records, edits: Default::default() };
-        let absorbed = Absorbed { source, as_of: 0, believed, unreconciled: unreconciled.clone(), piece };
+        let absorbed = Absorbed {
+            source,
+            as_of: 0,
+            believed,
+            unreconciled: unreconciled.clone(),
+            piece,
+            receipts: receipts.clone(),
+        };
         logged(&shard, Op::Absorb { absorbed: absorbed.into() }, now)
     })
 }

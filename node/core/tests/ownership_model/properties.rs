@@ -5,7 +5,7 @@ use crate::{
     control::has_lease,
     driver::next_task,
     moves,
-    shard::KEY,
+    shard::{KEY, SECOND_KEY},
     streams,
     trace::describe_session,
     world::{NAMES, PAIRS, REGIONS, World},
@@ -35,10 +35,14 @@ pub enum Property {
     DestroyIsFinal,
     /// At rest, a session that its primary has renewed has not expired, unless that primary was lost since.
     NoEarlyExpiry,
+    /// A primary whose session has the effect of a request does not apply its retry.
+    AppliedOnce,
+    /// At rest, a session that lives has the effect of a transaction if and only if the second key has.
+    WholeTransactions,
 }
 
 impl Property {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 9] = [
         Self::SinglePrimary,
         Self::FreshReplicas,
         Self::Progress,
@@ -46,6 +50,8 @@ impl Property {
         Self::NoLostWrite,
         Self::DestroyIsFinal,
         Self::NoEarlyExpiry,
+        Self::AppliedOnce,
+        Self::WholeTransactions,
     ];
 
     /// How a world violates the property. It `is_idle` if no automatic action is possible in it.
@@ -53,6 +59,7 @@ impl Property {
         match self {
             Self::SinglePrimary => second_primary(world),
             Self::FreshReplicas => REGIONS.into_iter().find_map(|at| outdated_read(world, at)),
+            Self::AppliedOnce => world.history.is_applied_twice.then(|| "a retry was applied again".to_owned()),
             _ if !is_idle => None,
             Self::Progress => unfinished_work(world),
             // What is stuck may yet hold a write, so such a world is reported as stuck only.
@@ -65,6 +72,7 @@ impl Property {
                 Some(format!("the session was destroyed, but lives in {}", NAMES[at]))
             }
             Self::NoEarlyExpiry => early_expiry(world),
+            Self::WholeTransactions => REGIONS.into_iter().find_map(|at| torn_transaction(world, at)),
         }
     }
 }
@@ -145,6 +153,14 @@ fn lost_write(world: &World) -> Option<String> {
     let is_lost = |value: &Value| !history.is_destroyed && !history.replaced.contains(*value) && !kept.contains(value);
     let lost = (0..=history.last_value).find(is_lost)?;
     Some(format!("value {lost} was acknowledged, and is neither current, replaced, destroyed nor in the conflict log"))
+}
+
+fn torn_transaction(world: &World, at: RegionId) -> Option<String> {
+    let second = |at: RegionId| world.regions[at].shard.state.record(&SECOND_KEY);
+    REGIONS.into_iter().find_map(second)?;
+    let has_first = world.history.derived.contains(value_of(&*live_session(world, at)?)?);
+    let has_second = second(at).is_some_and(|record| record.life == Life::Live);
+    (has_first != has_second).then(|| format!("{} has half a transaction", NAMES[at]))
 }
 
 fn early_expiry(world: &World) -> Option<String> {

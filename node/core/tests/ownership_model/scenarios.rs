@@ -64,6 +64,29 @@ fn failover_with_areas() {
     assert_holds(Bounds { areas: true, may_fail: &[NA, APAC], ..coarse(budget) });
 }
 
+/// Also checks that format 13 violates `property`, so the bounds reach what they are meant to.
+fn assert_fixed_in_format_14(bounds: Bounds, property: Property) {
+    assert!(search(&Bounds { edition: Edition::Format13, ..bounds }, &[property]).violation.is_some());
+    assert_holds(bounds);
+}
+
+#[test]
+fn a_retry_across_a_failover() {
+    let budget = Budget { named_writes: 1, retries: 1, lease_expiries: 1, ..Budget::default() };
+    assert_fixed_in_format_14(coarse(budget), Property::AppliedOnce);
+}
+
+#[test]
+fn a_retry_across_moves() {
+    assert_holds(coarse(Budget { named_writes: 1, writes: 1, retries: 1, moves: 2, ..Budget::default() }));
+}
+
+#[test]
+fn a_transaction_across_a_failover() {
+    let budget = Budget { transactions: 1, writes: 1, lease_expiries: 1, ..Budget::default() };
+    assert_fixed_in_format_14(coarse(budget), Property::WholeTransactions);
+}
+
 #[test]
 fn failover_with_expiry() {
     assert_holds(coarse(Budget { writes: 1, touches: 1, expiries: 1, lease_expiries: 1, ..Budget::default() }));

@@ -6,7 +6,7 @@ use crate::{
     world::START,
 };
 use sojourn_core::{
-    Command, Key, NamespaceId, Op, Outcome, PlantedBugs, Record, RegionId, ShardId, Stamp, State,
+    Command, Key, NamespaceId, Op, Outcome, PlantedBugs, Record, RegionId, Request, ShardId, Stamp, State,
     change_feed::{FeedBounds, FeedCursor, FeedId},
     change_stream::Source,
     control::EPOCH_ALONE,
@@ -21,6 +21,9 @@ use std::{
 
 /// The key of the session.
 pub static KEY: LazyLock<Key> = LazyLock::new(|| Key::new(NamespaceId(0), b"session").expect("a valid id"));
+
+/// Another key of its slot, which only a transaction writes.
+pub static SECOND_KEY: LazyLock<Key> = LazyLock::new(|| Key::new(NamespaceId(0), b"{session}2").expect("a valid id"));
 
 pub const SHARD: ShardId = ShardId(0);
 
@@ -50,8 +53,14 @@ impl Shard {
 
     /// The shard after one more log entry, and the entry's outcome.
     pub fn log(&self, op: Op, now: Stamp) -> (Interned<Self>, Outcome) {
+        self.log_as(0, op, now)
+    }
+
+    /// The same as the only request of a sender.
+    pub fn log_as(&self, origin: u64, op: Op, now: Stamp) -> (Interned<Self>, Outcome) {
+        let request = Request { origin, sequence: origin, settled: 0 };
         let (mut state, mut feed, mut effects) = (self.state_at(now), self.feed.clone(), Vec::new());
-        let outcome = state.apply(now, Command::internal(KEY.clone(), op), &mut effects);
+        let outcome = state.apply(now, Command { request, ..Command::internal(KEY.clone(), op) }, &mut effects);
         effects.retain(|effect| effect.told);
         if !effects.is_empty() {
             let records = owned(effects.into_iter().map(|effect| (effect.key, effect.record)));
@@ -109,9 +118,14 @@ fn cursor(index: u64) -> FeedCursor {
     FeedCursor { feed: FeedId(1), index }
 }
 
-/// Copies a state through a snapshot. No request has an id, so the deduplication table holds only its own clock.
+/// Copies a state through a snapshot. All remembered answers are a second old, so they keep no session from moving.
 fn copy(state: &State, last_stamp: Stamp) -> State {
-    let meta = Meta { last_stamp, answers: Answers::default(), ..state.meta() };
+    let mut origins = state.meta().answers.origins;
+    for sender in origins.values_mut() {
+        sender.heard_ms = 0;
+        sender.answers.values_mut().for_each(|answer| answer.given_ms = 0);
+    }
+    let meta = Meta { last_stamp, answers: Answers { origins, swept: 0, clock_ms: 1_000 }, ..state.meta() };
     let mut copy = State::restore(meta, state.records(None).map(|(key, record)| (key.clone(), (*record).clone())));
     (copy.edition, copy.plants) = (state.edition, state.plants);
     copy

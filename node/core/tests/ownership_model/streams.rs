@@ -118,7 +118,8 @@ impl Stream {
         let is_legacy = state.edition < Edition::Format12;
         let believed = if is_legacy { believed } else { cleared_homes(view, state.region(), source.region, believed) };
         let unreconciled = if is_legacy { [].into() } else { unreconciled_homes(state.rights(), view, state.region()) };
-        let absorbed = Absorbed { source, as_of, believed, unreconciled, piece };
+        let receipts = self.source.state.receipts_for(state.region(), piece.records(), |_| true);
+        let absorbed = Absorbed { source, as_of, believed, unreconciled, piece, receipts };
         let absorbed = self.follower.state_at(self.now).admit(absorbed).map_err(refused)?.into();
         match self.follower.log(Op::Absorb { absorbed }, self.now) {
             (shard, Outcome::Count(_)) => Ok(shard),

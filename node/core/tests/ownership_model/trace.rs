@@ -51,8 +51,11 @@ impl fmt::Display for Violation {
 /// Regions are written as `Debug` does, like those inside product types, and get their names at the end.
 fn describe_action(world: &World, action: Action) -> String {
     match action {
-        Action::Request { at, request: Request::Write } => {
-            format!("{at:?} acknowledges a write of value {}", world.history.last_value + 1)
+        Action::Request {
+            at,
+            request: request @ (Request::Write | Request::Named | Request::Retry | Request::Transaction),
+        } => {
+            format!("{at:?} acknowledges a write ({request:?}) of value {}", world.history.last_value + 1)
         }
         Action::Request { at, request: Request::Touch } => format!("{at:?} acknowledges a touch"),
         Action::Request { at, request: Request::Destroy } => format!("{at:?} acknowledges a destroy"),

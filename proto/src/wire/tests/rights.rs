@@ -36,7 +36,16 @@ fn record() -> Record {
 
 fn absorb(piece: Piece) -> Op {
     let believed = HomeEpochs::from([(HOME, 7)]);
-    Op::Absorb { absorbed: Box::new(Absorbed { source: SOURCE, as_of: 9, believed, unreconciled: [].into(), piece }) }
+    Op::Absorb {
+        absorbed: Box::new(Absorbed {
+            source: SOURCE,
+            as_of: 9,
+            believed,
+            unreconciled: [].into(),
+            piece,
+            receipts: Vec::new(),
+        }),
+    }
 }
 
 fn rights() -> Vec<Op> {
@@ -56,6 +65,8 @@ fn rights() -> Vec<Op> {
             is_contested: false,
             how: Return::Copy,
             orphans: Vec::new(),
+            transactions: Vec::new(),
+            receipts: Vec::new(),
         },
     ]
 }
@@ -98,6 +109,8 @@ fn what_shards_log_of_rights_survives() {
         is_contested: false,
         how: Return::Merge,
         orphans,
+        transactions: Vec::new(),
+        receipts: Vec::new(),
     }));
     holds(&Outcome::Settled(Tally { already_applied: 1, merged: 2, fast_forwarded: 3, journaled: 300 }));
 }

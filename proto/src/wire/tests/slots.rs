@@ -65,7 +65,8 @@ fn what_goes_with_a_slot_survives() {
     let belongings = SlotMetadata {
         sequence: 8,
         stamp: 9,
-        answers: vec![SlotAnswer { origin: 7, settled: 1, sequence: 2, outcome: Outcome::Count(3) }],
+        answers: vec![SlotAnswer { origin: 7, settled: 1, sequence: 2, outcome: Outcome::Count(3), footprint: None }],
+        transactions: Vec::new(),
         departures: vec![(key("old"), departure)],
         arrivals: vec![(key("from"), arrival, Some(6))],
         revocations: vec![(NamespaceId(7), bytes("ann"), Revocation { base: 2, ..Revocation::default() })],

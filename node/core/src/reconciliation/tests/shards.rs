@@ -23,7 +23,8 @@ fn run(state: &mut State, request: u64, op: Op) -> Outcome {
 fn copy(from: &State, to: &mut State, replaces: bool) {
     let piece = whole_copy(from, FeedCursor { feed: FeedId(1), index: 1 }, replaces);
     let source = Source { region: from.region(), shard: ShardId(0) };
-    let absorbed = Absorbed { source, as_of: 1, believed: from.acts(), unreconciled: [].into(), piece };
+    let absorbed =
+        Absorbed { source, as_of: 1, believed: from.acts(), unreconciled: [].into(), piece, receipts: Vec::new() };
     assert!(matches!(run(to, 0, Op::Absorb { absorbed: Box::new(absorbed) }), Outcome::Count(_)));
 }
 
@@ -76,7 +77,7 @@ proptest! {
         let (mut total, mut sum) = (0, 0);
         for (request, page) in (1..).zip(orphans(&home, cut, count)) {
             total += page.len() as u64;
-            let settle = || Op::Settle { by: HOME, home: HOME, epoch: NEW, is_contested: false, how, orphans: page.clone() };
+            let settle = || Op::Settle { by: HOME, home: HOME, epoch: NEW, is_contested: false, how, orphans: page.clone(), transactions: Vec::new(), receipts: Vec::new() };
             let first = run(&mut heir, request, settle());
             let after = records(&heir);
             prop_assert_eq!(&run(&mut heir, request, settle()), &first, "asked again");
@@ -102,7 +103,7 @@ proptest! {
         }
         // Settling everything again changes nothing, even if the answers were not remembered.
         for page in orphans(&home, cut, ORPHANS_PER_APPLY_MAX) {
-            run(&mut heir, 0, Op::Settle { by: HOME, home: HOME, epoch: NEW, is_contested: false, how, orphans: page });
+            run(&mut heir, 0, Op::Settle { by: HOME, home: HOME, epoch: NEW, is_contested: false, how, orphans: page, transactions: Vec::new(), receipts: Vec::new() });
         }
         prop_assert_eq!(sessions(&heir), settled);
         prop_assert_eq!(conflicts(&heir).len(), journal.len());
@@ -128,6 +129,8 @@ fn the_journal_tells_both_values_and_ends_by_itself() {
         is_contested: false,
         how: Return::Merge,
         orphans: pages[0].clone(),
+        transactions: Vec::new(),
+        receipts: Vec::new(),
     };
     assert_eq!(run(&mut heir, 0, settle(NEW + 1)), Outcome::Refused(Refusal::Fenced { home: HOME, epoch: NEW }));
     assert_eq!(tally(run(&mut heir, 0, settle(NEW))), Tally { journaled: 1, ..Tally::default() });
@@ -159,8 +162,16 @@ fn a_page_that_is_too_large_is_settled_in_part() {
         Orphaned { key, mine: record(1, (OLD, 1), Life::Live), base: None }
     };
     let orphans: Vec<Orphaned> = (0..ORPHANS_PER_APPLY_MAX + 5).map(orphan).collect();
-    let op =
-        |orphans| Op::Settle { by: HOME, home: HOME, epoch: NEW, is_contested: false, how: Return::Merge, orphans };
+    let op = |orphans| Op::Settle {
+        by: HOME,
+        home: HOME,
+        epoch: NEW,
+        is_contested: false,
+        how: Return::Merge,
+        orphans,
+        transactions: Vec::new(),
+        receipts: Vec::new(),
+    };
     let first = tally(run(&mut heir, 0, op(orphans.clone()))).total();
     assert_eq!(first, ORPHANS_PER_APPLY_MAX as u64);
     assert_eq!(tally(run(&mut heir, 0, op(orphans[ORPHANS_PER_APPLY_MAX..].to_vec()))).total(), 5);
@@ -170,8 +181,16 @@ fn a_page_that_is_too_large_is_settled_in_part() {
 #[test]
 fn whoever_does_not_act_settles_nothing() {
     let mut other = State::new(HEIR, 3);
-    let settle =
-        Op::Settle { by: HOME, home: HOME, epoch: NEW, is_contested: false, how: Return::Merge, orphans: Vec::new() };
+    let settle = Op::Settle {
+        by: HOME,
+        home: HOME,
+        epoch: NEW,
+        is_contested: false,
+        how: Return::Merge,
+        orphans: Vec::new(),
+        transactions: Vec::new(),
+        receipts: Vec::new(),
+    };
     assert_eq!(run(&mut other, 0, settle), Outcome::Refused(Refusal::Fenced { home: HOME, epoch: 0 }));
     assert_eq!(other.acts(), HomeEpochs::from([(HEIR, 3)]));
 }

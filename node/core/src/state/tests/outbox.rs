@@ -42,7 +42,8 @@ fn moved_on(ids: &[&str]) -> (State, State, Vec<Effect>) {
 /// Logs a piece from EU in a shard whose writes for NA from `since` on are not reconciled.
 fn tell_unreconciled(state: &mut State, since: u64, piece: Piece) -> Outcome {
     let (source, unreconciled) = (Source { region: EU, ..Source::default() }, [(NA, since)].into());
-    let absorbed = Box::new(Absorbed { source, as_of: T, believed: [(EU, 2)].into(), unreconciled, piece });
+    let absorbed =
+        Box::new(Absorbed { source, as_of: T, believed: [(EU, 2)].into(), unreconciled, piece, receipts: Vec::new() });
     run(state, T + 7, "any", Op::Absorb { absorbed })
 }
 
@@ -62,7 +63,16 @@ fn losers(state: &State) -> Vec<Vec<u8>> {
 }
 
 fn settle(epoch: u32, is_contested: bool, orphans: Vec<Orphaned>) -> Op {
-    Op::Settle { by: NA, home: NA, epoch, how: Return::Merge, orphans, is_contested }
+    Op::Settle {
+        by: NA,
+        home: NA,
+        epoch,
+        how: Return::Merge,
+        orphans,
+        is_contested,
+        transactions: Vec::new(),
+        receipts: Vec::new(),
+    }
 }
 
 #[test]

@@ -55,7 +55,14 @@ fn copy(from: &State, to: &mut State) -> Vec<Key> {
     }
     let source = Source { region: from.region(), ..Source::default() };
     let absorbed = to
-        .admit(Absorbed { source, as_of: from.last_stamp(), believed: from.acts(), unreconciled: [].into(), piece })
+        .admit(Absorbed {
+            source,
+            as_of: from.last_stamp(),
+            believed: from.acts(),
+            unreconciled: [].into(),
+            piece,
+            receipts: Vec::new(),
+        })
         .expect("admitted");
     assert!(matches!(run(to, T + 5, "any", Op::Absorb { absorbed: Box::new(absorbed) }), Outcome::Count(_)));
     told
@@ -105,7 +112,8 @@ fn a_delete_in_another_area_ends_a_session_that_reaches_a_region_only_afterwards
         edits: Default::default(),
     };
     let (source, believed) = (Source { region: NA, ..Source::default() }, na.acts());
-    let absorbed = Box::new(Absorbed { source, as_of: 0, believed, unreconciled: [].into(), piece });
+    let absorbed =
+        Box::new(Absorbed { source, as_of: 0, believed, unreconciled: [].into(), piece, receipts: Vec::new() });
     let mut effects = Vec::new();
     west.apply(T + 5, command("any", Op::Absorb { absorbed }), &mut effects);
     assert!(matches!(&effects[..], [effect] if effect.told), "west is not the primary, and streams it all the same");
@@ -116,10 +124,20 @@ fn a_delete_in_another_area_ends_a_session_that_reaches_a_region_only_afterwards
         *asked = T + 6;
     }
     let (source, believed) = (Source::default(), na.acts());
-    let absorbed = north.admit(Absorbed { source, as_of: T + 5, believed, unreconciled: [].into(), piece });
+    let absorbed =
+        north.admit(Absorbed { source, as_of: T + 5, believed, unreconciled: [].into(), piece, receipts: Vec::new() });
     run(&mut north, T + 6, "any", Op::Absorb { absorbed: Box::new(absorbed.expect("admitted")) });
     let orphans = Vec::from_iter(late.map(|(key, mine)| Orphaned { key, mine, base: None }));
-    let settle = Op::Settle { by: WEST, home: WEST, epoch: 5, how: Return::Merge, orphans, is_contested: false };
+    let settle = Op::Settle {
+        by: WEST,
+        home: WEST,
+        epoch: 5,
+        how: Return::Merge,
+        orphans,
+        is_contested: false,
+        transactions: Vec::new(),
+        receipts: Vec::new(),
+    };
     assert!(matches!(run(&mut north, T + 7, "any", settle), Outcome::Settled(_)));
     assert!(!lives(&north, "s") && !lives(&west, "s"));
 }
@@ -170,6 +188,7 @@ fn a_session_leaves_only_if_that_is_meant_and_its_old_area_learns_where_it_went(
             believed: [].into(),
             unreconciled: [].into(),
             piece,
+            receipts: Vec::new(),
         });
         run(state, T + 8, "any", Op::Absorb { absorbed })
     };
@@ -268,7 +287,16 @@ fn a_conflict_with_a_region_of_another_area_is_kept_where_it_is_settled() {
         &mut west,
         T + 5,
         "s",
-        Op::Settle { by: NA, home: NA, epoch: 1, is_contested: false, how: Return::Merge, orphans },
+        Op::Settle {
+            by: NA,
+            home: NA,
+            epoch: 1,
+            is_contested: false,
+            how: Return::Merge,
+            orphans,
+            transactions: Vec::new(),
+            receipts: Vec::new(),
+        },
     );
     assert_eq!((west.conflicts(None, 9).len(), west.stray_count()), (1, 0));
     assert!(copy(&west, &mut na).iter().all(|told| told.namespace() != JOURNAL));

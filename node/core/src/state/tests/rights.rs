@@ -34,7 +34,7 @@ pub(super) fn tell(state: &mut State, from: RegionId, believed: HomeEpochs, piec
 
 fn tell_as_of(state: &mut State, as_of: u64, (from, believed): (RegionId, HomeEpochs), piece: Piece) -> Outcome {
     let source = Source { region: from, shard: ShardId(0) };
-    let absorbed = Box::new(Absorbed { source, as_of, believed, unreconciled: [].into(), piece });
+    let absorbed = Box::new(Absorbed { source, as_of, believed, unreconciled: [].into(), piece, receipts: Vec::new() });
     let bars = state.admit((*absorbed).clone()).err().map(Outcome::Refused);
     let outcome = run(state, T, "absorb", Op::Absorb { absorbed });
     assert!(bars.is_none_or(|bars| bars == outcome));
@@ -450,6 +450,7 @@ fn a_tombstone_that_was_dropped_here_holds_up_no_stream() {
         believed: na.acts(),
         unreconciled: [].into(),
         piece: changes(2, effects),
+        receipts: Vec::new(),
     };
     assert_eq!(eu.admit(told(&ended[1])).err(), Some(Refusal::Fenced { home: NA, epoch: 5 }));
 

@@ -32,7 +32,21 @@ fn heal(na: &mut State, eu: &mut State) {
     run(na, HEALED, "any", promise(NA, 5));
     let orphans = orphaned(na.unsettled_page((NA, 5), T + 1, &Span::all_after(None), ALL).records);
     assert!(orphans.iter().all(|orphan| orphan.mine.life != Life::Live) && orphans.len() == 1);
-    run(eu, HEALED, "s", Op::Settle { by: NA, home: NA, epoch: 5, is_contested: false, how: Return::Merge, orphans });
+    run(
+        eu,
+        HEALED,
+        "s",
+        Op::Settle {
+            by: NA,
+            home: NA,
+            epoch: 5,
+            is_contested: false,
+            how: Return::Merge,
+            orphans,
+            transactions: Vec::new(),
+            receipts: Vec::new(),
+        },
+    );
     tell(na, EU, HomeEpochs::new(), held(eu, NA, 5, T));
 }
 

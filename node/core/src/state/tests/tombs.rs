@@ -184,7 +184,16 @@ fn what_a_region_ended_alone_was_swept_by_nobody() {
             &mut state,
             T + 70,
             "any",
-            Op::Settle { by: THERE, home: THERE, epoch: 6, is_contested: false, how, orphans },
+            Op::Settle {
+                by: THERE,
+                home: THERE,
+                epoch: 6,
+                is_contested: false,
+                how,
+                orphans,
+                transactions: Vec::new(),
+                receipts: Vec::new(),
+            },
         );
         assert!(matches!(settled, Outcome::Settled(tally) if tally.merged == 1), "{settled:?}");
         let record = state.record(&key("alone")).expect("a tombstone");

@@ -148,6 +148,8 @@ fn what_a_region_wrote_is_settled_once_somebody_acts_however_often_it_asked_befo
             is_contested: false,
             how: Return::Merge,
             orphans: vec![orphan.clone()],
+            transactions: Vec::new(),
+            receipts: Vec::new(),
         };
         let outcome = apply(&mut eu, stamp, Command { request, ..command("s", op) });
         run(&mut eu, stamp, "any", Op::Assume { home: NA, epoch: 5 });
@@ -205,7 +207,16 @@ fn orphans(state: &State, home: RegionId, epoch: u32, since: u64) -> Vec<Orphane
 }
 
 fn settles(heir: &mut State, stamp: u64, home: RegionId, orphans: Vec<Orphaned>) -> (Tally, Vec<Effect>) {
-    let op = Op::Settle { by: NA, home, epoch: 5, is_contested: false, how: Return::Merge, orphans };
+    let op = Op::Settle {
+        by: NA,
+        home,
+        epoch: 5,
+        is_contested: false,
+        how: Return::Merge,
+        orphans,
+        transactions: Vec::new(),
+        receipts: Vec::new(),
+    };
     let (Outcome::Settled(tally), effects) = run_with_effects(heir, stamp, "s", op) else { panic!("it acts") };
     (tally, effects)
 }
