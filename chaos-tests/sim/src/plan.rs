@@ -279,7 +279,14 @@ impl Plan {
 
     /// Whether two regions are lost at once.
     pub fn loses_two(&self) -> bool {
-        self.stress == Some("geo-opens-without-quorum")
+        let may = self.regions >= 5 && self.losses() == Losses::Automatic && self.stress.is_none();
+        self.stress == Some("geo-opens-without-quorum") || may && self.draws("two regions", 1, 2)
+    }
+
+    /// Whether regions keep serving without a lease.
+    pub fn keeps_serving(&self) -> bool {
+        let may = self.losses() == Losses::Automatic && self.stress.is_none() && self.scene().is_none();
+        may && !self.loses_early() && self.draws("keep serving", 2, 3)
     }
 
     /// Whether clients abandon slow requests. Otherwise all of them soon wait for an unreachable region, and write little.

@@ -206,6 +206,9 @@ pub async fn log(writer: &Writer, changes: Changes) -> Result<Option<Vec<(usize,
 /// # Errors
 /// The region cannot be asked.
 pub async fn are_unchanged(server: &Server, seen: &[(Key, Option<Version>)]) -> Result<bool, Error> {
+    if seen.iter().any(|(_, version)| sojourn_core::watch::is_of_missing(*version)) {
+        return crate::watched::are_unchanged(server, seen).await;
+    }
     let views = server.views(seen.iter().map(|(key, _)| key), &Projection::Summary);
     for ((_, version), view) in seen.iter().zip(views.await) {
         if view?.map(|view| view.version) != *version {

@@ -106,6 +106,7 @@ impl From<Unavailable> for Error {
             Unavailable::NoLeader { .. }
             | Unavailable::HomeAway { .. }
             | Unavailable::NotActing { .. }
+            | Unavailable::WriteFailed { .. }
             | Unavailable::OldStore { .. } => format!("CLUSTERDOWN {unavailable}").into(),
             Unavailable::NotCopied { .. } => format!("NOREPLICAS {unavailable}").into(),
             Unavailable::DiskFull => format!("MISCONF {unavailable}").into(),

@@ -55,6 +55,7 @@ pub mod stats;
 pub mod subscriptions;
 pub mod tracking;
 mod transaction;
+mod watched;
 mod writer;
 
 pub use listener::serve;

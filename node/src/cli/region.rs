@@ -4,6 +4,8 @@ mod areas;
 mod conflicts;
 mod drain;
 mod failover;
+mod history;
+mod keep_serving;
 mod lifecycle;
 mod policy;
 mod status;
@@ -33,6 +35,14 @@ enum Act {
     /// Show each region's state, acting primary, epoch and possible data loss
     #[command(alias = "list")]
     Status(Shown),
+    /// Show the last 64 failovers: when, why, the successor, the data-loss window and the conflicts
+    History(Shown),
+    /// Let the contacted node's region serve without a lease, although it cannot reach the others
+    ///
+    /// It serves its own sessions and new logins until it has been connected again for a minute. The command needs no other region and
+    /// discards nothing, so it can be run on every side of a partition. Logouts and revocations cross the partition only when it heals.
+    /// `region policy --keep-serving true` does the same for all regions in advance.
+    KeepServing(keep_serving::KeepServingArgs),
     /// Show or define the areas (groups of regions) used for data residency
     Areas(areas::AreasArgs),
     /// Fail a region over: fence it and make other regions primary for its sessions
@@ -69,7 +79,7 @@ enum Act {
     /// its namespace has rehoming enabled, to the region that uses it most. Sessions that no other region may store
     /// remain. Reads and writes continue during the drain; `sojourn region status` shows how many sessions are left.
     Drain(drain::DrainArgs),
-    /// Change the failover and failback modes, the lease duration and the tombstone limit
+    /// Change the failover and failback modes, the lease duration, serving in isolation and the tombstone limit
     Policy(policy::PolicyArgs),
     /// Show the conflict log: writes that conflicted with writes in another region
     ///
@@ -98,6 +108,8 @@ pub async fn run(args: RegionArgs) -> anyhow::Result<()> {
     let client = Client::new(&args.node);
     match args.act {
         Act::Status(shown) => shown.run(&client, status::fetch, status::with_problems).await,
+        Act::History(shown) => shown.run(&client, history::fetch, |all: &Vec<_>| history::page(all)).await,
+        Act::KeepServing(args) => keep_serving::run(&client, args).await,
         Act::Areas(args) => areas::run(&client, args).await,
         Act::Failover(args) => failover::fail_over(&client, args).await,
         Act::Failback(args) => failover::fail_back(&client, args).await,

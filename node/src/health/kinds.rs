@@ -47,6 +47,7 @@ kinds! {
     UNGUARDED: "unguarded", "regions", "SojournNoFailover", "15m", "automatic failover is unavailable (@)";
     NO_CONTROL_LEADER: "no_control_leader", "regions", "SojournControlWithoutLeader", "30s", "the @ has no reachable leader";
     NO_LEASE: "no_lease", "regions", "SojournRegionWithoutWriter", "30s", "@ has no valid lease and is rejecting requests";
+    SERVING_ISOLATED: "serving_isolated", "regions", "SojournServingInIsolation", "30s", "@ is cut off and serving without a lease";
     REGION_CHANGES: "region_changes", "regions", "SojournRegionWithoutWriter", "30s", "the sessions of @ have no primary";
     REGION_SILENT: "region_silent", "regions", "SojournRegionWithoutWriter", "30s", "@ is unreachable and needs a manual failover";
     REGION_UNHEARD: "region_unheard", "regions", "SojournRegionUnheard", "1m", "the control group cannot reach @";

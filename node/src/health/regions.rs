@@ -66,6 +66,7 @@ impl View<'_> {
         let remedy =
             lost.map_or_else(|| remedy::connect_regions(seen, asked), |name| remedy::start_region(name, seen, asked));
         let (severity, effect) = match is_automatic(world) {
+            true if world.keep_serving => (Severity::Critical, "no region can be failed over"),
             true => (Severity::Critical, "regions stop serving when their leases expire"),
             false => (Severity::Warning, "namespaces and regions cannot be changed"),
         };
@@ -78,9 +79,22 @@ impl View<'_> {
         let leads = |node: &str| region.shards().any(|shard| shard.leader.as_deref() == Some(node));
         let has_none =
             |node: &&SeenNode| node.figures.named("sojourn_lease_remaining_seconds").any(|lease| lease.value == 0.0);
-        let node = &self.seen.nodes.iter().filter(has_none).find(|node| leads(&node.node))?.node;
-        let problem =
-            format!("{node} has no valid lease: the shards that it leads are unavailable until other regions respond.");
+        let SeenNode { node, figures, .. } = self.seen.nodes.iter().filter(has_none).find(|node| leads(&node.node))?;
+        if figures.named("sojourn_serving_in_isolation").any(|figure| figure.value > 0.0) {
+            let problem = format!(
+                "{node} is serving without a lease: logouts and revocations do not cross the partition until it heals."
+            );
+            return Some(kinds::SERVING_ISOLATED.critical(
+                region.name(),
+                problem,
+                remedy::connect_regions(self.seen, region),
+            ));
+        }
+        let problem = format!(
+            "{node} has no valid lease: the shards that it leads are unavailable until other regions respond. If that will take \
+             long, run `{}`.",
+            remedy::sojourn("region keep-serving", region)
+        );
         Some(kinds::NO_LEASE.critical(region.name(), problem, remedy::connect_regions(self.seen, region)))
     }
 

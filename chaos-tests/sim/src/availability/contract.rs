@@ -26,9 +26,6 @@ const RELAYED: Duration = Duration::from_millis(500);
 /// With a longer round trip, a reader's lease can end before its renewal arrives.
 const RENEWED_IN_TIME_MAX: Duration = Duration::from_millis(500);
 
-/// For how long writes are still sent to a region that has failed.
-const NOTICED: Duration = Duration::from_millis(1_300);
-
 /// The round trips of a move that a request meets, and of the way to its new home.
 const REHOMING: u32 = 3;
 
@@ -238,10 +235,7 @@ fn of_lost_region(
             },
             error: has_given_way(request)
                 || needs_successor && request.ended - request.sent >= scenario.deadline()
-                || request.failed_with("no such key") && scenario.may_have_lost_writes(request.ended)
-                || exposure == Exposure::Dependent
-                    && (request.sent < outage.start + NOTICED || scenario.fault == Fault::Flapping)
-                    && request.may_be_in_doubt(scenario),
+                || request.failed_with("no such key") && scenario.may_have_lost_writes(request.ended),
         },
         // The successor has inherited key leases, and a region that flaps keeps getting new ones.
         _ if request.sent < failed_over + KEY_LEASES || scenario.fault == Fault::Flapping => {

@@ -10,6 +10,8 @@ mod contract;
 mod faults;
 mod finding;
 #[cfg(test)]
+mod handovers;
+#[cfg(test)]
 mod partial_failures;
 pub mod prove;
 mod request;

@@ -134,13 +134,6 @@ impl Request {
         }
     }
 
-    /// Whether it writes keys that may have changed since this region last heard of them, or is replicated before its reply.
-    pub fn may_be_in_doubt(&self, scenario: &Scenario) -> bool {
-        use Operation::*;
-        matches!(self.operation, SharedWrite | Script | Lock | NewLock | Move)
-            || scenario.is_ack_geo && matches!(self.operation, Write | Logout)
-    }
-
     /// Whether it failed with an error that contains `text`.
     pub fn failed_with(&self, text: &str) -> bool {
         self.error.as_ref().is_some_and(|error| error.contains(text))

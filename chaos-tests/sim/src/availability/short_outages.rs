@@ -10,12 +10,23 @@ use super::{
 use futures::future::join_all;
 use sojourn_core::{RegionId, control::Phase, lease::Connectivity};
 
-/// A user's connection to the region with the fault.
-struct User<'a>(&'a Run, Connection);
+/// A user's connection, by default to the region with the fault.
+pub(super) struct User<'a>(&'a Run, Connection);
 
 impl<'a> User<'a> {
-    fn new(run: &'a Arc<Run>) -> Self {
-        Self(run, Connection::new(run, run.scenario.victim.region))
+    pub(super) fn new(run: &'a Arc<Run>) -> Self {
+        Self::at(run, run.scenario.victim.region)
+    }
+
+    pub(super) fn at(run: &'a Arc<Run>, region: usize) -> Self {
+        Self(run, Connection::new(run, region))
+    }
+
+    /// Commands are separated by semicolons.
+    pub(super) async fn send_all(&self, commands: &str) {
+        for command in commands.split(';') {
+            self.send(command).await;
+        }
     }
 
     async fn try_send(&self, command: &str) -> Option<String> {
@@ -23,7 +34,7 @@ impl<'a> User<'a> {
         reply.map(|values| values.concat())
     }
 
-    async fn send(&self, command: &str) -> String {
+    pub(super) async fn send(&self, command: &str) -> String {
         let since_cut = || self.0.now().saturating_sub(self.0.scenario.fault_at);
         let sent = since_cut();
         let reply = self.try_send(command).await;
@@ -69,12 +80,12 @@ fn connectivity(run: &Run) -> Vec<Connectivity> {
     nodes.map(|running| running.node.host.connectivity()).collect()
 }
 
-fn is_failed_over(run: &Run) -> bool {
+pub(super) fn is_failed_over(run: &Run) -> bool {
     let world = run.cluster.running(run.scenario.victim).and_then(|running| running.node.host.world());
     world.is_some_and(|world| world.regions[&RegionId(run.scenario.victim.region as u16)].phase != Phase::Serving)
 }
 
-async fn nobody_is_harmed(run: &Arc<Run>) {
+pub(super) async fn nobody_is_harmed(run: &Arc<Run>) {
     let shared = User::new(run);
     let stays_ready = async {
         while run.pause(100..200).await {
@@ -90,7 +101,7 @@ async fn nobody_is_harmed(run: &Arc<Run>) {
     );
 }
 
-async fn cut_off(length: Duration, script: impl AsyncFnOnce(&Arc<Run>)) {
+pub(super) async fn cut_off(length: Duration, script: impl AsyncFnOnce(&Arc<Run>)) {
     play_script(Fault::RegionPartitioned, |scenario| scenario.lasts = Some(length), script).await;
 }
 
@@ -160,7 +171,10 @@ async fn a_code_that_the_successor_has_redeemed_is_not_redeemed_again() {
         run.until(cut + seconds(2)).await;
         let elsewhere = Connection::new(run, run.scenario.healthy_region());
         let rival = elsewhere.send(Operation::Lock, Home::Anywhere, "GETDEL code");
-        assert_eq!(futures::join!(user.try_send("GETDEL code"), rival), (None, Some(vec!["secret".to_owned()])));
+        assert_eq!(
+            futures::join!(user.try_send("GETDEL code"), rival),
+            (Some(String::new()), Some(vec!["secret".to_owned()]))
+        );
     })
     .await;
 }

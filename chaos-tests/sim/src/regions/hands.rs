@@ -152,7 +152,9 @@ impl Hands {
             return;
         }
         match command {
-            ControlCommand::Fence { cause, .. } => *self.fences.entry(name(cause)).or_default() += 1,
+            ControlCommand::Fence { cause, .. } | ControlCommand::FailOver { cause, .. } => {
+                *self.fences.entry(name(cause)).or_default() += 1
+            }
             ControlCommand::Handover { home, epoch, step: Step::Settled { by, orphans } } => {
                 // Said again by the next who coordinates, it changes nothing.
                 if let Some(region) = before.regions.get(&home).filter(|region| by != home || region.orphans.is_none())

@@ -48,6 +48,20 @@ pub async fn run(regions: Arc<Regions>, mut rng: StdRng, over: Duration, end: wa
     }
 }
 
+/// Sets the policy under which regions serve in isolation.
+pub async fn keep_serving(regions: &Regions) {
+    regions.history.ledger.count("runs that keep serving in isolation");
+    loop {
+        let running = regions.all[0].all_running().next();
+        if let Some(running) = running
+            && running.propose(ControlCommand::SetIsolation { keeps_serving: true }).await.is_ok()
+        {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
 /// Whether every region acts for itself, as far as all nodes know.
 pub fn is_content(regions: &Regions) -> bool {
     discontent(regions).is_none()

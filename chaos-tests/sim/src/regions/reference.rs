@@ -347,13 +347,6 @@ impl Reference {
         known
     }
 
-    /// In how many reigns a request was carried out: who acts after another does not know what that one has answered.
-    pub fn times_done(&self, command: &Command) -> usize {
-        let done = self.applied(command).iter().filter(|applied| !matches!(applied.outcome, Outcome::Refused(_)));
-        let reigns = done.filter_map(|applied| applied.by.as_ref()).map(|by| (by.home, by.epoch));
-        reigns.collect::<BTreeSet<_>>().len()
-    }
-
     /// Whether the answer to a read shows less than `floor`. A missing session does, unless it has ended since.
     pub fn is_behind(&self, key: &Key, answer: Option<&View>, floor: Rank) -> bool {
         match answer {

@@ -12,6 +12,8 @@ pub const SAMPLE_EVERY: Duration = Duration::from_millis(100);
 pub struct Samples {
     /// When a region's replication lag from another one was over a second, and what it was.
     pub lags: Vec<(Duration, usize, RegionId, Duration)>,
+    /// When a node of a region was serving without a lease.
+    pub isolations: Vec<(Duration, RegionId)>,
     /// Since when every node has had the run's consistency. Until bootstrap is complete, the default namespace is `bounded`.
     pub configured_at: Option<Duration>,
 }
@@ -40,6 +42,9 @@ fn sample(regions: &Regions) {
         samples.configured_at = Some(now);
     }
     for (region, world) in regions.all.iter().enumerate() {
+        if regions.plan.keeps_serving() && world.all_running().any(|running| running.node.host.leases().has_waiver()) {
+            samples.isolations.push((now, world.seat.region));
+        }
         let lags = world.all_running().flat_map(|running| running.node.host.stream_lags());
         let long = lags.filter(|(_, lag)| lag.age > Duration::from_secs(1));
         samples.lags.extend(long.map(|(_, lag)| (now, region, lag.region, lag.age)));

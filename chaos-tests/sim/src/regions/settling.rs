@@ -58,6 +58,9 @@ pub async fn begin(regions: &Arc<Regions>) -> bool {
         while regions.plan.waits_for_others() && !wait_for_others(regions).await {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
+        if regions.plan.keeps_serving() {
+            person::keep_serving(regions).await;
+        }
         if regions.plan.clears() || regions.plan.races() || regions.plan.migrates {
             clears::begin(regions).await;
         }

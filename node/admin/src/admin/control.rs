@@ -2,8 +2,8 @@
 
 use super::{Answer, Body, DONE, HttpError, Node, conflicts};
 use crate::api::{
-    Done, DrainRegion, Draining, FailBack, FailBackCondition, FailOver, FailOverPlan, LossPolicy, RegionName, Regions,
-    Route, RouteOf,
+    Done, DrainRegion, Draining, FailBack, FailBackCondition, FailOver, FailOverPlan, KeepServing, LossPolicy,
+    RegionName, Regions, Route, RouteOf,
 };
 use axum::{Json, extract::Query, http::StatusCode};
 use sojourn_cluster::{
@@ -16,6 +16,7 @@ use sojourn_core::{
     control::{ControlCommand, ControlState, FailoverMode, Phase, Region},
     migration::Migration,
     policy::Namespace,
+    region::RegionCommand,
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::timeout;
@@ -44,7 +45,8 @@ pub async fn regions(node: &Node, with_counts: bool) -> Regions {
         region.voter_name = region.voter.and_then(|voter| node.name_of(RegionId(region.id), NodeId(voter)));
         let needs_lease = region.region == regions.here && region.phase == "serving" && region.leased;
         if needs_lease && node.admin.host.leases().remaining_ms(RegionId(region.id)) == 0 {
-            region.condition = Some("no_lease".to_owned());
+            region.condition =
+                Some(if node.admin.host.leases().has_waiver() { "isolated" } else { "no_lease" }.to_owned());
         }
     }
     if let Some(control) = &mut regions.control {
@@ -176,8 +178,8 @@ pub async fn forget(node: Node, Body(RegionName { region }): Body<RegionName>) -
 }
 
 pub async fn set_policy(node: Node, Body(body): Body<LossPolicy>) -> Answer<Done> {
-    let LossPolicy { failover, failback, lease_ms, tombstones_max } = body;
-    tracing::info!(target: "audit", failover, failback, lease_ms, tombstones_max, "changing failover policy");
+    let LossPolicy { failover, failback, lease_ms, tombstones_max, keep_serving } = body;
+    tracing::info!(target: "audit", failover, failback, lease_ms, tombstones_max, keep_serving, "changing failover policy");
     let (control, state) = world(&node)?;
     let (mode, failback) = (parse_mode("failover", failover)?, parse_mode("failback", failback)?);
     // The control group refuses only `SetFailover`. It goes first, so that a refusal leaves everything as it was.
@@ -194,11 +196,26 @@ pub async fn set_policy(node: Node, Body(body): Body<LossPolicy>) -> Answer<Done
         require_format(&node, 4)?;
         commands.push(ControlCommand::KeepTombstones { count_max });
     }
+    if let Some(keeps_serving) = keep_serving {
+        require_format(&node, 14)?;
+        commands.push(ControlCommand::SetIsolation { keeps_serving });
+    }
     for command in commands {
         let (_, known) = world(&node)?;
         let _done = propose(control, &known, command).await?;
     }
     Ok(DONE)
+}
+
+pub async fn keep_serving(node: Node, Body(KeepServing { enabled }): Body<KeepServing>) -> Answer<Done> {
+    tracing::info!(target: "audit", enabled, "changing whether this region serves without a lease");
+    let (_, state) = world(&node)?;
+    require_format(&node, 14)?;
+    if enabled && state.regions.get(&node.backend.region().region).is_some_and(|own| own.phase != Phase::Serving) {
+        let error = "this region knows that it has been failed over, so it has no sessions to serve";
+        return Err(HttpError::new(StatusCode::CONFLICT, error, "send its clients to another region"));
+    }
+    super::cluster::agree(&node, RegionCommand::SetIsolation { keeps_serving: enabled }).await.map(|_| DONE)
 }
 
 fn parse_mode(setting: &str, text: Option<String>) -> Result<Option<FailoverMode>, HttpError> {

@@ -73,7 +73,7 @@ impl From<Unavailable> for HttpError {
             Unavailable::NotCopied { .. } => {
                 (StatusCode::SERVICE_UNAVAILABLE, "check that the other regions are up, then try again")
             }
-            Unavailable::NotActing { .. } => {
+            Unavailable::NotActing { .. } | Unavailable::WriteFailed { .. } => {
                 (StatusCode::SERVICE_UNAVAILABLE, "`sojourn region status` shows the acting primary of each region")
             }
             Unavailable::OldStore { .. } => {

@@ -135,6 +135,9 @@ declare! {
         /// Change the failover policy.
         set_failover_policy(body: LossPolicy) -> Done | 409
             = POST "/v1/regions/policy", OPERATOR, writes("region.policy"), control::set_policy;
+        /// Let this region serve without a lease until it has reconnected. Needs no other region.
+        keep_serving(body: KeepServing) -> Done | 409
+            = POST "/v1/regions/keep-serving", OPERATOR, writes("region.keep_serving"), control::keep_serving;
         /// Move a region's sessions to other regions, or cancel that.
         drain_region(body: DrainRegion) -> Done | 404 | 409
             = POST "/v1/regions/drain", OPERATOR, writes("region.drain"), control::drain;

@@ -27,6 +27,12 @@ pub struct Regions {
     /// Whether an automatic failover is undone automatically.
     #[serde(default)]
     pub automatic_failback: bool,
+    /// Whether the cluster's policy lets a region without a lease keep serving.
+    #[serde(default)]
+    pub keep_serving: bool,
+    /// The last 64 failovers, newest first.
+    #[serde(default)]
+    pub history: Vec<super::Incident>,
     /// Lease duration.
     pub lease_ms: u64,
     /// How many tombstones a region keeps for an unreachable region.
@@ -108,6 +114,8 @@ impl Regions {
             version: state.version,
             failover: mode_name(state.failover.mode).to_owned(),
             automatic_failback: state.failover.automatic_failback,
+            keep_serving: state.failover.serves_in_isolation,
+            history: state.incidents.iter().rev().map(|incident| super::Incident::new(state, incident)).collect(),
             lease_ms: state.failover.lease_ms,
             tombstones_max: state.failover.tombstones_max.unwrap_or(TOMBSTONES_MAX_DEFAULT),
             control: figures.map(|figures| ControlGroup::new(state, figures)),

@@ -25,6 +25,9 @@ pub struct LossPolicy {
     /// How many tombstones a region keeps for an unreachable region.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tombstones_max: Option<u64>,
+    /// Whether a region without a lease keeps serving its own sessions and new logins.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep_serving: Option<bool>,
 }
 
 /// A region to fail over.

@@ -12,6 +12,7 @@ mod erasure;
 mod failover;
 mod home_choice;
 mod identity;
+mod incident;
 mod keys;
 mod migration;
 mod namespace;
@@ -42,6 +43,7 @@ pub use failover::{FailBack, FailBackCondition, FailOver, FailOverPlan, HandedOv
 pub use home_choice::{Candidate, Degrees, GeoDatabase, Route, RouteOf};
 pub(crate) use identity::fingerprints;
 pub use identity::{ClusterIdentity, ClusterMatch};
+pub use incident::{Incident, KeepServing};
 pub use keys::{SealingKey, SealingKeys};
 pub use migration::{
     AdvanceMigration, AdvanceWait, BeginMigration, CheckStore, CheckedFor, ListUnreadable, MigrationList,

@@ -117,8 +117,11 @@ pub struct Cut {
     pub at: String,
     /// Log entries known to be missing.
     pub entries: u64,
-    /// Length of the period from which writes may be missing.
+    /// Length of the period before the failover from which writes may be missing.
     pub ms: u64,
+    /// For how much of that the region was unreachable. It wrote nothing then, unless it was cut off and still running.
+    #[serde(default)]
+    pub silent_ms: u64,
     /// Time of the last replicated change, by the shard's clock; 0 if there is none.
     #[serde(default)]
     #[cfg_attr(test, schemars(with = "crate::openapi::UnixMs"))]
@@ -181,6 +184,7 @@ impl RegionStatus {
             at: name(gap.at),
             entries: gap.entries,
             ms: gap.ms,
+            silent_ms: state.open_incident(*of).map_or(0, |incident| incident.diagnosis.silent_ms.min(gap.ms)),
             since_ms: gap.stamp,
         });
         Self {

@@ -31,7 +31,7 @@ const MARKDOWN: &str = "text/markdown; charset=utf-8";
 const SVG: &str = "image/svg+xml";
 
 /// The path, the media type and the text of each file.
-const FILES: [(&str, &str, &str); 26] = [
+const FILES: [(&str, &str, &str); 27] = [
     ("/dashboard", HTML, include_str!("assets/index.html")),
     ("/dashboard/manual", HTML, include_str!("assets/manual.html")),
     ("/dashboard/style.css", CSS, include_str!("assets/style.css")),
@@ -48,6 +48,7 @@ const FILES: [(&str, &str, &str); 26] = [
     ("/dashboard/format.js", SCRIPT, include_str!("assets/format.js")),
     ("/dashboard/health.js", SCRIPT, include_str!("assets/health.js")),
     ("/dashboard/history.js", SCRIPT, include_str!("assets/history.js")),
+    ("/dashboard/incidents.js", SCRIPT, include_str!("assets/incidents.js")),
     ("/dashboard/land.js", SCRIPT, include_str!("assets/land.js")),
     ("/dashboard/load.js", SCRIPT, include_str!("assets/load.js")),
     ("/dashboard/manual.js", SCRIPT, include_str!("assets/manual.js")),

@@ -12,7 +12,7 @@ string_enums! {
     StatusOtherSecret = ["next", "before"];
     RegionsFailover = ["automatic", "operator"];
     RegionPhase = ["serving", "fenced", "gathering", "catching_up", "open", "returning", "forgotten"];
-    RegionCondition = ["unreachable", "no_lease", "unknown"];
+    RegionCondition = ["unreachable", "no_lease", "isolated", "unknown"];
     RegionCause = ["lost", "operator", "operator_force", "failback"];
     RegionWayBack = ["merge", "copy", "copying", "never"];
     DrainRemainderWhy = ["residency", "no_region", "not_acting"];

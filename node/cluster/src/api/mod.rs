@@ -141,6 +141,7 @@ impl From<Unavailable> for Failure {
             | Unavailable::InUse { retry_after_ms, .. } => {
                 Self::Unavailable { cause: unavailable.to_string(), retry_after_ms }
             }
+            Unavailable::WriteFailed { cause, .. } => Self::from(*cause.0),
             Unavailable::DiskFull => Self::DiskFull,
             Unavailable::Overloaded { requests_max } => Self::Overloaded { requests_max },
             Unavailable::Loading => Self::Loading,

@@ -92,6 +92,14 @@ pub enum Unavailable {
         /// When trying again makes sense.
         retry_after_ms: u64,
     },
+    /// A missing leader or primary, for a Redis client's write. That client has no request id, so it has to know whether it may repeat it.
+    #[error("{cause} ({})", if *may_be_applied { "outcome unknown" } else { "not applied" })]
+    WriteFailed {
+        /// That error.
+        cause: Underlying,
+        /// Whether the write was sent to a shard.
+        may_be_applied: bool,
+    },
     /// There is no disk space for writes; nothing was written. Reads go on.
     #[error("a quorum of nodes is out of disk space: writes are rejected until space is freed")]
     DiskFull,
@@ -121,6 +129,11 @@ pub enum Unavailable {
     Refused(String),
 }
 
+/// The error behind [`Unavailable::WriteFailed`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(transparent)]
+pub struct Underlying(pub(crate) Box<Unavailable>);
+
 impl Unavailable {
     /// [`Self::HomeAway`], with the name that `world` has for the region.
     pub fn home_away(region: RegionId, world: Option<&ControlState>) -> Self {
@@ -134,7 +147,39 @@ impl Unavailable {
 
     /// Whether a partition between regions can cause this error. A leader that waits for another region seems not to respond.
     pub(crate) fn may_be_partition(&self) -> bool {
-        matches!(self, Self::HomeAway { .. } | Self::NotActing { .. } | Self::NotCopied { .. } | Self::NoLeader { .. })
+        matches!(
+            self,
+            Self::HomeAway { .. }
+                | Self::NotActing { .. }
+                | Self::NotCopied { .. }
+                | Self::NoLeader { .. }
+                | Self::WriteFailed { .. }
+        )
+    }
+
+    /// Adds to an outage's error whether the write may have been applied.
+    pub(crate) fn of_write(self, may_be_applied: bool) -> Self {
+        match self {
+            Self::HomeAway { .. } | Self::NotActing { .. } | Self::NoLeader { .. } => {
+                Self::WriteFailed { cause: Underlying(Box::new(self)), may_be_applied }
+            }
+            other => other,
+        }
+    }
+
+    /// The error without what [`Self::WriteFailed`] adds.
+    #[must_use]
+    pub fn into_cause(self) -> Self {
+        if let Self::WriteFailed { cause, .. } = self { *cause.0 } else { self }
+    }
+
+    /// The error of a command, of which the write that had this error was only a part.
+    pub(crate) fn of_part(self) -> Self {
+        if let Self::WriteFailed { cause, .. } = self {
+            Self::WriteFailed { cause, may_be_applied: true }
+        } else {
+            self
+        }
     }
 
     /// For a request of a migrating namespace that has to wait, and has changed nothing. The node that got it from the client tries

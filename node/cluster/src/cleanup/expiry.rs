@@ -21,11 +21,15 @@ pub(crate) struct Expiry {
 /// For how long after a failover its sessions expire only when they are used. Too many of them would hold up the expiry of others.
 const SPARED_MS_MAX: u64 = 60_000;
 
+/// The same if the former primary may still be serving them.
+const SPARED_IN_ISOLATION_MS_MAX: u64 = 24 * 3_600_000;
+
 impl Expiry {
     /// The home regions whose former primary may soon return with later deadlines. An expiry here would win over its saves.
     fn spared_homes(&self) -> Vec<RegionId> {
         let (Some(world), now) = (self.host.world(), self.host.now_ms()) else { return Vec::new() };
-        let is_recent = |home: &&Region| home.cut.values().any(|gap| now.abs_diff(gap.fenced) < SPARED_MS_MAX);
+        let spared_ms = if world.failover.serves_in_isolation { SPARED_IN_ISOLATION_MS_MAX } else { SPARED_MS_MAX };
+        let is_recent = |home: &&Region| home.cut.values().any(|gap| now.abs_diff(gap.fenced) < spared_ms);
         world.regions.values().filter(|home| !home.is_reconciled()).filter(is_recent).map(|home| home.id).collect()
     }
 }

@@ -7,5 +7,6 @@ pub(crate) mod log_space;
 pub(crate) mod residency;
 pub(crate) mod session_limit;
 pub(crate) mod tombstones;
+pub(crate) mod transactions;
 pub mod user_erasure;
 pub mod user_index;

@@ -8,12 +8,16 @@ use crate::controller::{Controller, Next, Schedule, StepResult};
 use sojourn_consensus::peers::RemoteRoster;
 use sojourn_core::{
     Bug, RegionId,
-    control::{Cause, ControlCommand, ControlState, Step},
+    control::{Cause, ControlCommand, ControlState, Diagnosis, Step},
     failover::{FailoverTimeouts, Observed, plan_handover},
     lease::{Grants, Poll},
     liveness::Failure,
 };
+use sojourn_storage::env::millis;
 use std::{sync::Arc, time::Duration};
+
+/// The format since which failovers are recorded.
+const INCIDENTS_SINCE: u8 = 14;
 
 /// How often the leader plans while a failover is near or in progress.
 const URGENT_EVERY: Duration = Duration::from_millis(20);
@@ -71,8 +75,24 @@ impl ControlMember {
                 return None;
             }
             tracing::warn!(region = region.name, ?failure, "fencing a failed region");
-            Some(ControlCommand::Fence { region: id, cause: Cause::Lost, at: self.host.now_ms() })
+            Some(self.with_diagnosis(
+                ControlCommand::Fence { region: id, cause: Cause::Lost, at: self.host.now_ms() },
+                Some(failure),
+            ))
         })
+    }
+
+    /// Adds to a fence what the incident history records of it.
+    pub(super) fn with_diagnosis(&self, command: ControlCommand, failure: Option<Failure>) -> ControlCommand {
+        match command {
+            ControlCommand::Fence { region, cause, at } if self.format() >= INCIDENTS_SINCE => {
+                // An operator's command may have waited for a new control group.
+                let silent_ms = millis(self.directory.health.unanswered_for(region))
+                    .saturating_sub(self.host.now_ms().saturating_sub(at));
+                ControlCommand::FailOver { region, cause, at, diagnosis: Diagnosis { failure, silent_ms } }
+            }
+            command => command,
+        }
     }
 
     /// A planted bug: a region that has missed a few heartbeats is taken to have no lease.

@@ -65,7 +65,7 @@ impl ControlMember {
             return Answer::Changed { outcome: ControlOutcome::Refused(refusal) };
         }
         let patience = self.patience(QUORUM_TIMEOUT, 2);
-        let change = match encode_change(self.format(), &command) {
+        let change = match encode_change(self.format(), &self.with_diagnosis(command, None)) {
             Ok(change) => change,
             Err(error) => {
                 tracing::warn!(%error, "cluster metadata change deferred: cannot encode it in the current data format");

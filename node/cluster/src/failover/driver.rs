@@ -26,7 +26,7 @@ use sojourn_core::{
     control::{ControlCommand, ControlRefusal, ControlState, FailoverMode, Region, Step, WayBack},
     duties::{Believed, Duty, missing, plan, report},
     session::Edit,
-    state::HomeEpochs,
+    state::{HomeEpochs, Receipt},
     stream_admission::{cleared_homes, may_be_fenced, unreconciled_homes},
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -36,6 +36,9 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long after the leader's reply this node usually knows of a change.
 const APPLIED_WITHIN: Duration = Duration::from_millis(500);
+
+/// How soon after a partition has healed a former primary has usually reconciled its writes.
+const RECONCILED_WITHIN: Duration = Duration::from_secs(10);
 
 /// How often in a row a page that a shard has ignored is read again.
 const PAGE_REPEATS_MAX: u32 = 4;
@@ -156,6 +159,7 @@ impl Driver {
                 self.level((*home, *epoch), *acting, shards, &Believed::to_level(world, here)).await
             }
             Duty::Absorb { home, epoch, from } => {
+                self.let_primary_reconcile_first(*home, *from).await?;
                 for (shard, standing) in shards.iter().filter(|_| *from != here) {
                     // From stamp 0 on, because it may hold writes that are older than all that the other regions
                     // reported.
@@ -197,6 +201,28 @@ impl Driver {
             }
         };
         drop(tokio::time::timeout(APPLIED_WITHIN, replanned).await);
+    }
+
+    /// Gives a former primary that was cut off together with region `from` a moment to reconcile. That region's replicas of the same
+    /// writes would be merged key by key.
+    async fn let_primary_reconcile_first(&self, home: RegionId, from: RegionId) -> Result<(), Undone> {
+        let mut watch = WorldWatch::new(&self.control);
+        // Nothing is reconciled in a namespace that waits for these replicas.
+        let is_pending = |world: Arc<ControlState>| {
+            world.regions.get(&home).is_some_and(|home| {
+                home.awaits_writes_of(home.id) && world.namespaces.keys().all(|id| world.is_covered(*id, home))
+            })
+        };
+        if !self.directory.health.unanswered_for(from).is_zero() {
+            return Err(Undone::NotYet(from));
+        }
+        let reconciled = async {
+            while watch.latest().is_some_and(is_pending) {
+                watch.changed().await;
+            }
+        };
+        drop(tokio::time::timeout(RECONCILED_WITHIN, reconciled).await);
+        Ok(())
     }
 
     /// Copies what other regions hold beyond this one.
@@ -254,7 +280,7 @@ impl Driver {
             loop {
                 let span = Span { after: after.clone(), until: None, slots: SlotSet::of(slots.iter().copied()) };
                 let wanted = CatchUpRequest { shard: source.shard, home, epoch, since, span, residency, may_abridge };
-                let ((records, until), edits) = self.page(source, wanted).await?;
+                let ((records, until), edits, receipts) = self.page(source, wanted).await?;
                 let world = directory.control_state();
                 if world.as_ref().is_some_and(|world| may_be_fenced(&standing.rights, world, &records)) {
                     return Err(Undone::Overtaken);
@@ -268,7 +294,16 @@ impl Driver {
                 let ops = Vec::from_iter(parts.into_iter().map(|(believed, records)| {
                     let unreconciled = unreconciled_homes(&standing.rights, world, here);
                     let piece = Piece::Held { asked, home, epoch, records, edits: edits.clone() };
-                    Op::Absorb { absorbed: Box::new(Absorbed { source, as_of: 0, believed, unreconciled, piece }) }
+                    Op::Absorb {
+                        absorbed: Box::new(Absorbed {
+                            source,
+                            as_of: 0,
+                            believed,
+                            unreconciled,
+                            piece,
+                            receipts: receipts.clone(),
+                        }),
+                    }
                 }));
                 match self.write_each(shard, ops).await {
                     // The shard has collected tombstones since `asked`. Only this page is read again: a copy that started over
@@ -298,14 +333,22 @@ impl Driver {
         Ok(())
     }
 
-    async fn page(&self, source: Source, wanted: CatchUpRequest) -> Result<(CatchUpPage, BTreeMap<Key, Edit>), Undone> {
+    async fn page(
+        &self,
+        source: Source,
+        wanted: CatchUpRequest,
+    ) -> Result<(CatchUpPage, BTreeMap<Key, Edit>, Vec<Receipt>), Undone> {
         let first = wanted.span.slots.first().map(|(first, _)| *first).unwrap_or_default();
         let mut last = Undone::Unknown(source.region);
         for node in self.directory.nodes_for(source.region, first) {
             match self.peers.call(remote::CATCH_UP, node, &wanted, PAGE_TIMEOUT).await {
                 Ok(reply) => match reply {
-                    CatchUpReply::Page { records, until } => return Ok(((records, until), BTreeMap::new())),
-                    CatchUpReply::Abridged { records, edits, until } => return Ok(((records, until), edits)),
+                    CatchUpReply::Page { records, until, receipts } => {
+                        return Ok(((records, until), BTreeMap::new(), receipts));
+                    }
+                    CatchUpReply::Abridged { records, edits, until, receipts } => {
+                        return Ok(((records, until), edits, receipts));
+                    }
                     CatchUpReply::NotYet => return Err(Undone::NotYet(source.region)),
                     CatchUpReply::NotLeader => last = Undone::NotYet(source.region),
                 },

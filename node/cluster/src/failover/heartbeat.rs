@@ -2,8 +2,14 @@
 //!
 //! Requests go out at a fixed rate without waiting for earlier ones, so a jump in the delay costs no lease.
 
+use super::isolation::update_waiver;
 use crate::{control::Control, pipeline::store::Store, replication::revocations::catch_up};
-use sojourn_core::{Bug, RegionId, control::ControlState, lease::renewal_ms};
+use parking_lot::Mutex;
+use sojourn_core::{
+    Bug, RegionId,
+    control::ControlState,
+    lease::{IsolationTimer, renewal_ms},
+};
 use sojourn_storage::env::spawn;
 use std::{
     collections::BTreeSet,
@@ -28,11 +34,13 @@ struct Sender {
     control: Control,
     /// Until when the last grant shows that the other regions are near enough, by the boot clock.
     connected_until_ms: AtomicU64,
+    isolation: Mutex<IsolationTimer>,
 }
 
 impl Heartbeat {
     pub fn new(store: Store, control: Control) -> Self {
-        let sender = Arc::new(Sender { store, control, connected_until_ms: AtomicU64::new(0) });
+        let sender =
+            Arc::new(Sender { store, control, connected_until_ms: AtomicU64::new(0), isolation: Mutex::default() });
         Self { sender, acquiring: None }
     }
 
@@ -45,6 +53,8 @@ impl Heartbeat {
     /// no better off.
     pub fn send(&mut self, world: Arc<ControlState>) {
         let (sender, host) = (self.sender.clone(), &self.sender.store.host);
+        let is_isolated = sender.isolation.lock().note_asked(world.failover.lease_ms, host.leases.now_ms());
+        update_waiver(host, &world, is_isolated);
         let can_commit = host.health.can_commit() && !sender.control.is_log_full()
             || host.env.planted_bugs.has(Bug::RenewsWithoutQuorum);
         let has_quorum = !host.health.is_quorum_lost();
@@ -79,6 +89,10 @@ impl Sender {
             return tracing::debug!("lease renewal failed: no majority of the control group's voters");
         }
         host.note_connected(world);
+        // A node that has no lease yet would fail requests until it has one.
+        if !homes.is_empty() || !host.leases.has_waiver() {
+            self.isolation.lock().note_granted(lease_ms, host.leases.now_ms());
+        }
         self.connected_until_ms.fetch_max(sent_ms + renewal_ms(lease_ms) + ROUND_TRIP_MS_MAX, Relaxed);
         let since_ms = if host.env.planted_bugs.has(Bug::LeaseFromReceipt) { host.leases.now_ms() } else { sent_ms };
         for home in homes.iter().filter_map(|home| world.regions.get(home)) {

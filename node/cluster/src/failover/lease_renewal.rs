@@ -85,6 +85,7 @@ impl Controller for LeaseRenewal {
             }
             return Ok(Next::Within(every));
         }
+        super::isolation::update_waiver(&self.store.host, &known, false);
         // The time before the first heartbeat is no outage.
         self.store.host.note_connected(&known);
         if needs_leases && self.store.host.health.is_quorum_lost() {

@@ -12,6 +12,7 @@
 pub(crate) mod background;
 pub(crate) mod driver;
 mod heartbeat;
+pub(crate) mod isolation;
 pub(crate) mod lease_renewal;
 pub(crate) mod reconcile;
 mod scheduler;
@@ -35,17 +36,17 @@ pub(crate) fn start(driver: Driver, controllers: &ControllerGroup) {
     let Driver { host, store, directory, control, .. } = &driver;
     controllers.spawn(LeaseRenewal::new(store.clone(), control.clone()));
     let (host, directory, world) = (host.clone(), directory.clone(), WorldWatch::new(control));
-    controllers.spawn(RouteUpdate { host, directory, world, was_failing_back: false });
+    controllers.spawn(RouteUpdate { host, directory, world, was_planned: false });
     controllers.spawn(Failover::new(Arc::new(driver)));
 }
 
 /// Gives the region directory every new control state, so that it knows which regions take new sessions, and notifies the
-/// router of failbacks.
+/// router of planned handovers.
 struct RouteUpdate {
     host: Arc<Host>,
     directory: Arc<RegionDirectory>,
     world: WorldWatch,
-    was_failing_back: bool,
+    was_planned: bool,
 }
 
 impl Controller for RouteUpdate {
@@ -61,8 +62,10 @@ impl Controller for RouteUpdate {
 
     async fn step(&mut self) -> StepResult {
         if let Some(known) = self.world.latest() {
-            if std::mem::replace(&mut self.was_failing_back, known.is_failing_back()) || self.was_failing_back {
-                self.host.router.get().inspect(|router| router.note_failback());
+            if let Some(router) = self.host.router.get()
+                && (std::mem::replace(&mut self.was_planned, router.is_planned(&known)) || self.was_planned)
+            {
+                router.note_handover();
             }
             self.directory.update_control_state(known);
         }

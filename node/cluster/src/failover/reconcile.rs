@@ -3,12 +3,12 @@
 //!
 //! These writes do not change meanwhile: this region orders no writes of that home region, and what other regions'
 //! records replace is kept in the outbox. So the next leader of the system group finds the same writes and sends the
-//! same requests. Each write has its own request, identified by the session and its version, so it is counted once.
+//! same requests. Each group of writes has its own request, identified by their sessions and versions, so it is counted once.
 
-use super::{driver::Driver, unsettled_pages::catch_up_page};
-use crate::{control::undone::Undone, routing::unreconciled::settle_command};
+use super::{driver::Driver, unsettled_pages::group_page};
+use crate::{control::undone::Undone, routing::write_groups::settle_command};
 use sojourn_core::{
-    Bug, Key, Op, Outcome, Record, RegionId, ShardId,
+    Bug, Command, Op, Outcome, RegionId, ShardId,
     change_stream::Span,
     control::{ControlCommand, ControlState, Region, Step},
     duties::{Believed, CopiedUpTo, ShardReport, received_up_to},
@@ -16,7 +16,7 @@ use sojourn_core::{
     residency::Residency,
     tombstones::{CLOCK_SLACK_MS, Return},
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How often in a row a refused session is sent again: the acting region may have to load the fields of its own
 /// record from disk first. If no region acts yet, the whole duty is repeated later.
@@ -79,15 +79,18 @@ impl Driver {
         residency: &Residency,
         orphans: &mut Tally,
     ) -> Result<(), Undone> {
-        let mut span = Span::all_after(None);
+        let (mut span, mut linked) = (Span::all_after(None), BTreeSet::new());
         loop {
-            let (mut left, until) = catch_up_page(&self.store, shard, (home.id, home.epoch), told, span).await?;
-            // Nobody else has written to the others.
-            left.retain(|(key, record)| residency.tells((self.host.here(), acting), key, record));
-            left.iter_mut().for_each(|(key, record)| *key = residency.told_under(acting, key, record));
+            let (mut groups, until) =
+                group_page(&self.store, (shard, acting), ((home.id, home.epoch), (told, span))).await?;
+            groups.retain(|group| {
+                group.transactions.is_empty() || linked.insert(group.records.first().map(|(key, _)| key.clone()))
+            });
+            let command = |group| settle_command((self.host.here(), acting), (home, residency), how, group);
+            let mut left = Vec::from_iter(groups.into_iter().filter_map(command));
             for _attempt in 0..ATTEMPTS_MAX {
                 if !left.is_empty() {
-                    left = self.settle_page(home, (acting, how), left, orphans).await?;
+                    left = self.settle_page(acting, left, orphans).await?;
                 }
             }
             if !left.is_empty() {
@@ -101,15 +104,12 @@ impl Driver {
     /// Sends some sessions to be settled. Returns those that were refused.
     async fn settle_page(
         &self,
-        home: &Region,
-        (acting, how): (RegionId, Return),
-        page: Vec<(Key, Record)>,
+        acting: RegionId,
+        commands: Vec<Command>,
         orphans: &mut Tally,
-    ) -> Result<Vec<(Key, Record)>, Undone> {
-        let here = self.host.here();
-        let commands = page.iter().map(|(key, mine)| settle_command(here, home, how, key, mine)).collect();
+    ) -> Result<Vec<Command>, Undone> {
         let mut left = Vec::new();
-        for (orphan, outcome) in page.into_iter().zip(self.host.remote()?.write(acting, commands).await) {
+        for (orphan, outcome) in commands.clone().into_iter().zip(self.host.remote()?.write(acting, commands).await) {
             match outcome? {
                 Outcome::Settled(tally) => add(orphans, tally),
                 Outcome::Refused(_) => left.push(orphan),

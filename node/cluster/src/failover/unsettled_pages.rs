@@ -4,13 +4,14 @@
 use crate::{
     host::Host,
     pipeline::store::Store,
+    routing::write_groups::Unreplicated,
     rpc::{
         Handlers,
-        local::{self, CatchUpPage, PageRequest},
+        local::{self, CatchUpPage, GroupPage, PageRequest},
     },
 };
 use sojourn_consensus::shard::WriteError;
-use sojourn_core::{RegionId, ShardId, change_feed::FeedBounds, change_stream::Span};
+use sojourn_core::{RegionId, ShardId, change_feed::FeedBounds, change_stream::Span, duties::WriteGroup};
 use std::{sync::Arc, time::Duration};
 
 pub use sojourn_core::duties::CopiedUpTo;
@@ -25,6 +26,38 @@ pub(crate) fn serve(host: &Arc<Host>, handlers: &mut Handlers) {
     handlers.spawn(local::CATCH_UP, host, |host, (shard, wanted)| async move {
         Ok(catch_up_page_here(&host, shard, &wanted).await)
     });
+    handlers.spawn(local::WRITE_GROUPS, host, |host, (route, wanted)| async move {
+        Ok(group_page_here(&host, route, &wanted).await)
+    });
+}
+
+/// As [`catch_up_page`], in groups for the primary `to`. A group can be on several pages.
+pub(super) async fn group_page(
+    store: &Store,
+    (shard, to): (ShardId, RegionId),
+    wanted: PageRequest,
+) -> Result<GroupPage, WriteError> {
+    if !store.host.peers.supports(local::WRITE_GROUPS) {
+        let (home, (copied, span)) = wanted;
+        let (records, until) = catch_up_page(store, shard, home, copied, span).await?;
+        return Ok((records.into_iter().map(WriteGroup::of).collect(), until));
+    }
+    let lead = store.route.find_leader(shard).await.ok_or(WriteError::NotLeader)?;
+    if lead.node == store.host.options.node {
+        return group_page_here(&store.host, (shard, to), &wanted).await;
+    }
+    store.route.forward(local::WRITE_GROUPS, (shard, lead), &((shard, to), wanted), PAGE_TIMEOUT).await
+}
+
+async fn group_page_here(
+    host: &Host,
+    (shard, to): (ShardId, RegionId),
+    wanted: &PageRequest,
+) -> Result<GroupPage, WriteError> {
+    let ((records, until), (home, (copied, _))) = (catch_up_page_here(host, shard, wanted).await?, wanted);
+    let held = host.shards.get(shard).ok_or(WriteError::NotLeader)?;
+    let unreplicated = Unreplicated { sessions: held.group.machine(), home: *home, copied: *copied };
+    Ok((unreplicated.groups(records, to).await?, until))
 }
 
 /// A page of the sessions that one shard may have written for a home region before others came to act for it. Left

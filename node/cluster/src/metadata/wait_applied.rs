@@ -73,6 +73,7 @@ fn shows(state: &RegionState, command: &RegionCommand) -> bool {
             state.slot_moves.wanted.get(number).is_none_or(|wanted| wanted.given_up)
         }
         RegionCommand::ChangeMintKeys { over: _, key, other } => state.mint_key == *key && state.other_key == *other,
+        RegionCommand::SetIsolation { keeps_serving } => state.serves_in_isolation == *keeps_serving,
         RegionCommand::SetIndexedPaths { paths } => state.indexed_paths == *paths,
         RegionCommand::RecordErasure { stage, pass } => state.erasure_passes.get(stage) == Some(pass),
     }

@@ -7,9 +7,11 @@ use super::{
 use crate::{
     admin::Operator,
     cleanup::{
-        expiry::Expiry, log_space::LogSpace, session_limit::SessionLimit, user_erasure::Eraser, user_index::UserIndex,
+        expiry::Expiry, log_space::LogSpace, session_limit::SessionLimit, transactions::TransactionCleanup,
+        user_erasure::Eraser, user_index::UserIndex,
     },
     controller::Supervisor,
+    failover::isolation::IsolationReset,
     failover::{self_check::QuorumProbe, unsettled_pages},
     host::{
         Host, NodeOptions,
@@ -184,6 +186,14 @@ impl RegionNode {
         until_shutdown.spawn(LogSpace { host: host.clone(), log: storage.log.clone() });
         until_shutdown.spawn(LoadMonitor::new(host.clone(), reporter.clone()));
         until_shutdown.spawn(QuorumProbe { host: host.clone(), route: store.route.clone() });
+        if host.options.has_neighbours {
+            until_handover.spawn(TransactionCleanup::new(host.clone()));
+            until_handover.spawn(IsolationReset {
+                host: host.clone(),
+                metadata: self.metadata.clone(),
+                connected_since: None,
+            });
+        }
         until_handover.spawn(LeaderRefresh { route: store.route.clone() });
     }
 
@@ -220,7 +230,7 @@ impl RegionNode {
             env: env.clone(),
             clock: self.host.clock.clone(),
             in_transit: InTransit::default(),
-            failback_heard: None.into(),
+            handover_heard: None.into(),
             departures: Arc::new(Semaphore::new(LEAVING_MAX)),
             waits: Default::default(),
             plants: env.planted_bugs,

@@ -19,7 +19,10 @@ use crate::{
     routing::ForwardScope,
 };
 use parking_lot::Mutex;
-use sojourn_core::{Answer, Command, Fields, Key, Kind, Op, Outcome, Projection, Query, Refusal, RegionId, View};
+use sojourn_core::{
+    Answer, Command, Fields, Incarnation, Key, Kind, Op, Outcome, Projection, Query, Refusal, RegionId, View,
+    watch::{is_as_watched, is_of_missing},
+};
 use sojourn_proto::wire::encode;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -35,6 +38,8 @@ const EVALUATION_TIMEOUT: Duration = Duration::from_secs(1);
 const REPLY_BYTES_MAX: usize = 256 << 10;
 
 const DEFERRED: Outcome = Outcome::Refused(Refusal::Deferred);
+
+type Tombstones = BTreeMap<Key, Incarnation>;
 
 type Sessions = Vec<(Key, Option<Box<View>>)>;
 
@@ -88,10 +93,13 @@ impl Run<'_> {
 
     async fn attempt(&self) -> Result<Attempt<Outcome>, Unavailable> {
         let (Command { key, rules, request, .. }, codec) = (self.command, &self.pipeline.codec);
-        let sessions = self.read().await?;
-        let watched =
+        let (sessions, tombstones) = self.read().await?;
+        let mut watched =
             Vec::from_iter(sessions.iter().map(|(key, view)| (key.clone(), view.as_ref().map(|view| view.version))));
-        let (reply, steps) = self.evaluate(&sessions).await?;
+        let (reply, steps) = self.evaluate(&sessions, &tombstones).await?;
+        if let (Op::Run { watched: by_client, .. }, Outcome::Bytes(_)) = (&self.command.op, &reply) {
+            watched.extend(by_client.iter().filter(|(_, version)| is_of_missing(*version)).cloned());
+        }
         let mut write = Command::new(key.clone(), *rules, Op::Exec { watched, steps });
         let spent_ids =
             self.spent_ids.lock().clone().or_else(|| may_be_stored(&codec.store.region(), &write).then(BTreeSet::new));
@@ -128,17 +136,20 @@ impl Run<'_> {
     }
 
     /// The program's sessions in key order. The write checks their versions and recalls leases, so these reads need not.
-    async fn read(&self) -> Result<Sessions, Unavailable> {
+    async fn read(&self) -> Result<(Sessions, Tombstones), Unavailable> {
         let keys = BTreeSet::from_iter(self.command.keys());
         let read = |query: fn(Key) -> Query, keys: Vec<&Key>| {
             self.pipeline.read(keys.into_iter().map(|key| Read { shard: None, query: query(key.clone()) }).collect())
         };
-        let (mut sessions, mut unknown) = (Sessions::new(), Vec::new());
+        let (mut sessions, mut tombstones, mut unknown) = (Sessions::new(), Tombstones::new(), Vec::new());
         let replicas =
             read(|key| Query::GetCopy { key, projection: Projection::Whole }, keys.iter().copied().collect()).await;
         for (key, replica) in keys.into_iter().zip(replicas) {
             match replica? {
-                Answer::Seen { view, .. } => sessions.push((key.clone(), view)),
+                Answer::Seen { view, token, .. } => {
+                    tombstones.extend(token.map(|token| (key.clone(), token.incarnation)));
+                    sessions.push((key.clone(), view));
+                }
                 _ => unknown.push(key),
             }
         }
@@ -147,18 +158,22 @@ impl Run<'_> {
             sessions.push((key.clone(), as_session(answer)?));
         }
         sessions.sort_by(|(one, _), (other, _)| one.cmp(other));
-        Ok(sessions)
+        Ok((sessions, tombstones))
     }
 
     /// The outcome to remember, and the steps to write.
-    async fn evaluate(&self, sessions: &Sessions) -> Result<(Outcome, Vec<(Key, Op)>), Unavailable> {
+    async fn evaluate(
+        &self,
+        sessions: &Sessions,
+        tombstones: &Tombstones,
+    ) -> Result<(Outcome, Vec<(Key, Op)>), Unavailable> {
         let interpreter = self.pipeline.codec.store.programs.interpreter.lock().as_ref().and_then(Weak::upgrade);
         let (Op::Run { watched, program, .. }, Some(interpreter)) = (&self.command.op, interpreter) else {
             return Ok((DEFERRED, Vec::new()));
         };
         let version =
             |key| sessions.iter().find(|(other, _)| other == key).and_then(|(_, view)| Some(view.as_ref()?.version));
-        if watched.iter().any(|(key, seen)| version(key) != *seen) {
+        if watched.iter().any(|(key, seen)| !is_as_watched(*seen, version(key), tombstones.get(key).copied())) {
             return Ok((Outcome::Nothing, Vec::new()));
         }
         match timeout(EVALUATION_TIMEOUT, interpreter.evaluate(self.decoded(program)?, sessions.clone())).await {

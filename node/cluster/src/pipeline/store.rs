@@ -207,7 +207,7 @@ impl Backend for Store {
     fn silent_within_ms(&self, regions: &[RegionId]) -> Option<u64> {
         let router = self.host.router.get()?;
         let world = router.world.borrow();
-        let world = world.as_ref()?;
+        let world = world.as_ref().filter(|world| !world.failover.serves_in_isolation)?;
         // Who was replaced under a lease has stopped, and learns of revocations before it gets another one.
         let has_stopped = |region: &RegionId| {
             let acts = world.regions.values().any(|home| home.holders().contains(region));

@@ -72,9 +72,11 @@ impl Expediter {
         overdue.retain(|logout| logout.acts == acts && logout.records.iter().all(may_send));
         for some in overdue.chunks(LOGOUTS_PER_CALL).map(<[_]>::to_vec) {
             let owned = |(key, record): &(Key, Arc<Record>)| (key.clone(), Record::clone(record));
-            let logouts =
+            let logouts: Vec<(u64, Vec<_>)> =
                 some.iter().map(|logout| (logout.index, logout.records.iter().map(owned).collect())).collect();
-            let request = Expedite { stream: follow.stream, acts: acts.clone(), logouts };
+            let records = logouts.iter().flat_map(|(_, records)| records);
+            let receipts = led.sessions().audit(|state| state.receipts_for(self.region, records, |_| true));
+            let request = Expedite { stream: follow.stream, acts: acts.clone(), logouts, receipts };
             let (answer, region) = (peers.call(remote::EXPEDITE, self.node, &request, CALL_TIMEOUT), self.region);
             drop(spawn(async move {
                 let are_logged = answer.await.unwrap_or_default();
@@ -108,7 +110,7 @@ impl Follower {
     /// Logs expedited logouts beside a stream of these slots that has come as far as `received`.
     pub(super) fn log_expedited(
         &self,
-        Expedite { acts, logouts, .. }: Expedite,
+        Expedite { acts, logouts, receipts, .. }: Expedite,
         (received, slots): (FeedCursor, &SlotSet),
         reply: Responder<Versioned<Vec<bool>>>,
     ) {
@@ -117,7 +119,9 @@ impl Follower {
             // Once the stream has passed them, a later tombstone of these records may have come and been collected.
             (index > received.index && records.iter().all(|(key, _)| slots.contains(key.slot()))).then_some(())?;
             let piece = self.led.sessions().audit(|state| piece_of(state, &acts, records.clone()))?;
-            let (logged, led) = (self.absorb(0, acts.clone(), piece, true), self.led.clone());
+            let is_own = |(key, _): &(Key, _)| records.iter().any(|(other, _)| other == key);
+            let receipts = receipts.iter().filter(|it| it.footprint.keys.iter().any(is_own)).cloned().collect();
+            let (logged, led) = (self.absorb(0, acts.clone(), (piece, receipts), true), self.led.clone());
             Some(async move { logged.await.is_ok() && led.sessions().audit(|state| has_all(state, &records)) })
         };
         let all = join_all(logouts.into_iter().map(log).map(OptionFuture::from));
@@ -139,6 +143,5 @@ fn piece_of(state: &State, acts: &HomeEpochs, records: Vec<(Key, Record)>) -> Op
 }
 
 fn has_all(state: &State, records: &[(Key, Record)]) -> bool {
-    let rank = |record: &Record| (record.incarnation, record.version);
-    records.iter().all(|(key, record)| state.record(key).is_some_and(|known| rank(&known) >= rank(record)))
+    records.iter().all(|(key, record)| state.record(key).is_some_and(|known| known.rank() >= record.rank()))
 }

@@ -26,7 +26,7 @@ use sojourn_core::{
     Bug, Key, NamespaceId, NodeId, Outcome, Refusal, RegionId, Slot, SlotSet, State,
     change_feed::FeedCursor,
     change_stream::{Absorbed, Copying, Piece, Progress, Source, Span},
-    state::HomeEpochs,
+    state::{HomeEpochs, Receipt},
     stream_admission::{
         StreamBlocked, accepted_homes, check_not_fenced, cleared_homes, must_await_fetch, unreconciled_homes,
         vouched_homes,
@@ -237,7 +237,7 @@ impl Follower {
         let lacking = slots.without(stands);
         if stands.common(&slots) != *stands {
             self.copies.lose(self.source);
-            self.absorb(0, HomeEpochs::new(), Piece::Bounded { slots }, true).await?;
+            self.absorb(0, HomeEpochs::new(), (Piece::Bounded { slots }, Vec::new()), true).await?;
         }
         if !lacking.is_empty() {
             self.copy(node, cursor, (None, &lacking)).await?;
@@ -274,7 +274,7 @@ impl Follower {
             let (asked, residency) = self.led.sessions().audit(|state| (state.last_stamp(), state.residency().version));
             let copy = CopyRequest { shard: self.source.shard, begin, span, residency };
             let reply = self.peers.call(remote::COPY, node, &copy, CALL_TIMEOUT).await?;
-            let CopyReply::Page { as_of, slots, until, homes, records, elsewhere, held } = reply else {
+            let CopyReply::Page { as_of, slots, until, homes, records, elsewhere, held, receipts } = reply else {
                 // The next stream starts another copy.
                 return if matches!(reply, CopyReply::BeginAnew) { Ok(changed) } else { Err(Ended::NotLeader) };
             };
@@ -290,7 +290,7 @@ impl Follower {
             let believed = homes.clone();
             let as_of = if is_whole { as_of } else { 0 };
             let piece = Piece::Page { asked, begin, span, homes, replaces: false, records, elsewhere, held };
-            changed += self.absorb(as_of, believed, piece, true).await?;
+            changed += self.absorb(as_of, believed, (piece, receipts), true).await?;
             let Some(until) = until else { return Ok(changed) };
             after = Some(until);
         }
@@ -301,7 +301,7 @@ impl Follower {
         &self,
         as_of: u64,
         believed: HomeEpochs,
-        piece: Piece,
+        (piece, receipts): (Piece, Vec<Receipt>),
         is_awaited: bool,
     ) -> BoxFuture<'static, Result<u64, Ended>> {
         let world = self.directory.control_state();
@@ -311,7 +311,7 @@ impl Follower {
         let admit = |state: &State| {
             check_not_fenced(state, world, piece.records()).map_err(|_| Ended::Fenced)?;
             let unreconciled = unreconciled_homes(state.rights(), world, here);
-            state.admit(Absorbed { source, as_of, believed, unreconciled, piece }).map_err(Ended::Barred)
+            state.admit(Absorbed { source, as_of, believed, unreconciled, piece, receipts }).map_err(Ended::Barred)
         };
         let absorbed = match self.led.sessions().audit(admit) {
             Ok(absorbed) => absorbed,
@@ -454,7 +454,7 @@ impl Follower {
                         if told != logged {
                             // The source continues from this cursor with other slots, so the cursor must be in the
                             // log.
-                            self.absorb(0, HomeEpochs::new(), no_changes(logged, told), true).await?;
+                            self.absorb(0, HomeEpochs::new(), (no_changes(logged, told), Vec::new()), true).await?;
                         }
                         return Err(Ended::Over);
                     };
@@ -469,12 +469,12 @@ impl Follower {
                         tick(taken_bytes, logged_index, None);
                         continue;
                     }
-                    let Batch { after, next, as_of, echo_ms, end_index, is_awaited, acts, records, edits, old_stores, turned } =
+                    let Batch { after, next, as_of, echo_ms, end_index, is_awaited, acts, records, edits, old_stores, turned, receipts } =
                         decode_in(version, &std::mem::take(&mut parts).concat())?;
                     let acts = self.accepted_homes(acts)?;
                     if let Some(piece) = shedding.deletions(self, logged, &records)? {
                         if !piece.records().is_empty() {
-                            self.absorb(0, acts, piece, false).await?;
+                            self.absorb(0, acts, (piece, receipts), false).await?;
                         }
                         taken_bytes += body.len() as u64;
                         continue;
@@ -489,7 +489,7 @@ impl Follower {
                         taking.push_back(Box::pin(std::future::ready(Ok(taken))));
                     } else {
                         let piece = Piece::Changes { after: logged, next, records, edits, turned };
-                        let absorbing = self.absorb(as_of, acts, piece, is_awaited);
+                        let absorbing = self.absorb(as_of, acts, (piece, receipts), is_awaited);
                         logged = next;
                         taking.push_back(Box::pin(async move { absorbing.await.map(|_changed| taken) }));
                     }

@@ -1,7 +1,14 @@
 //! Condenses the changes of several log entries into a batch: one record per session, and edits for large sessions.
 
-use sojourn_core::{Effect, Key, Record, session::Edit, state::Edited};
-use std::{collections::BTreeMap, sync::Arc};
+use sojourn_core::{
+    Effect, Key, Record, RegionId, Request, State,
+    session::Edit,
+    state::{Edited, Receipt},
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// The latest record of each session that changed, with the edits since the previous batch if all writes were edits.
 #[derive(Default)]
@@ -39,5 +46,23 @@ impl Latest {
             records.push((key, record.head()));
         }
         (records, edits)
+    }
+}
+
+/// The requests whose receipts a stream has sent. Those of an idle client would otherwise go with each later write of their key.
+#[derive(Default)]
+pub(super) struct SentReceipts {
+    requests: BTreeSet<Request>,
+    pruned_at_len: usize,
+}
+
+impl SentReceipts {
+    /// The receipts of the next batch.
+    pub fn next(&mut self, state: &State, to: RegionId, records: &[(Key, Record)]) -> Vec<Receipt> {
+        if self.requests.len() > self.pruned_at_len {
+            self.requests.retain(|request| state.applied_by(*request).is_some());
+            self.pruned_at_len = 2 * self.requests.len();
+        }
+        state.receipts_for(to, records, |request| self.requests.insert(Request { settled: 0, ..request }))
     }
 }

@@ -7,7 +7,7 @@
 use super::{
     digest_schedule::{runs, slots_at_once},
     expedite::Expediter,
-    latest::Latest,
+    latest::{Latest, SentReceipts},
 };
 use crate::{
     backend::moving::FENCED_MIGRATION_SINCE,
@@ -31,7 +31,7 @@ use sojourn_consensus::{peers::Lane, shard::Leases};
 use sojourn_core::{
     Effect, Key, NodeId, Record, RegionId, ShardId, Slot, SlotSet, State,
     change_feed::{FeedAnswer as Fed, FeedBounds, FeedCursor},
-    change_stream::{HeldPage, Span},
+    change_stream::{CopyPage, HeldPage, Span},
     session::Edit,
 };
 use sojourn_proto::wire::{Wire, Writer};
@@ -234,6 +234,7 @@ impl StreamSender {
                 packer,
                 unsent: Bytes::new(),
                 due: None,
+                receipts: SentReceipts::default(),
             };
             sending.run(&sources.peers).await;
             sources.streams.lock().remove(&key);
@@ -243,7 +244,7 @@ impl StreamSender {
     }
 
     /// Answers a request for a page of a full copy.
-    fn copy(self: &Arc<Self>, copy: CopyRequest, reply: Responder<Unversioned<Compressed<CopyReply>>>) {
+    fn copy(self: &Arc<Self>, copy: CopyRequest, reply: Responder<Compressed<CopyReply>>) {
         let to = reply.region();
         let (led, bounds, host) = (self.led(copy.shard), self.bounds, self.host.clone());
         if let Some(led) = &led {
@@ -262,11 +263,7 @@ impl StreamSender {
     }
 
     /// Answers a request for what a shard holds of a home region's sessions.
-    fn catch_up_page(
-        self: &Arc<Self>,
-        wanted: CatchUpRequest,
-        reply: Responder<Unversioned<Compressed<CatchUpReply>>>,
-    ) {
+    fn catch_up_page(self: &Arc<Self>, wanted: CatchUpRequest, reply: Responder<Compressed<CatchUpReply>>) {
         let to = reply.region();
         let (led, bounds, env) = (self.led(wanted.shard), self.bounds, self.host.env().clone());
         drop(spawn(async move {
@@ -356,11 +353,12 @@ async fn held_page(
                 edits.insert(key.clone(), Edit::of(fields, []));
                 (key, record.head())
             };
-            let records = records.into_iter().map(abridged).collect();
+            let records = Vec::from_iter(records.into_iter().map(abridged));
+            let receipts = sessions.audit(|state| state.receipts_for(to, &records, |_| true));
             if edits.is_empty() {
-                CatchUpReply::Page { records, until }
+                CatchUpReply::Page { records, until, receipts }
             } else {
-                CatchUpReply::Abridged { records, edits, until }
+                CatchUpReply::Abridged { records, edits, until, receipts }
             }
         }
         Err(error) => {
@@ -393,15 +391,11 @@ async fn page(
         return CopyReply::BeginAnew;
     }
     match copied {
-        Ok(page) => CopyReply::Page {
-            as_of,
-            slots,
-            until: page.until,
-            homes: page.homes,
-            records: page.records.into_iter().map(|(key, record)| (key, (*record).clone())).collect(),
-            elsewhere: page.elsewhere,
-            held: page.held,
-        },
+        Ok(CopyPage { homes, records, elsewhere, held, until }) => {
+            let records = Vec::from_iter(records.into_iter().map(|(key, record)| (key, Arc::unwrap_or_clone(record))));
+            let receipts = sessions.audit(|state| state.receipts_for(to, &records, |_| true));
+            CopyReply::Page { as_of, slots, until, homes, records, elsewhere, held, receipts }
+        }
         Err(error) => {
             tracing::error!(%error, "cannot read a session from the storage engine");
             CopyReply::NotLeader
@@ -446,6 +440,7 @@ struct Sending {
     unsent: Bytes,
     /// The first ping that is not echoed yet, and the index up to which everything must be sent before it is.
     due: Option<(u64, u64)>,
+    receipts: SentReceipts,
 }
 
 impl Sending {
@@ -467,6 +462,7 @@ impl Sending {
             let has_backlog = is_blocked || in_flight >= QUEUED_BYTES_MAX as u64;
             if has_backlog {
                 expediter.note_backlog();
+                *led.acks().backlog_seen.lock() = Some(Instant::now());
             }
             let logged_index = self.stream.heard.lock().logged_index;
             expediter.send_overdue(peers, &led, &self.follow, logged_index);
@@ -609,6 +605,7 @@ impl Sending {
         let end_index = sessions.feed_end().index;
         let old_stores = if self.version >= FENCED_MIGRATION_SINCE { self.led.old_stores() } else { BTreeSet::new() };
         Some(Some(Batch {
+            receipts: sessions.audit(|state| self.receipts.next(state, self.stream.to, &records)),
             after,
             next,
             as_of,

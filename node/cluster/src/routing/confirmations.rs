@@ -35,7 +35,7 @@ pub(super) async fn wait(held: &Shard, awaited: &Awaited) -> Result<(), WriteErr
             let Some(logout) = &wanted.logout else { return confirmed.await };
             tokio::select! {
                 biased;
-                () = logout.until_logged(|region| wanted.counts(region)) => Ok(()),
+                () = logout.until_logged(wanted.count(), |region| wanted.counts(region)) => Ok(()),
                 confirmed = confirmed => confirmed,
             }
         };
@@ -105,14 +105,17 @@ impl LeaderView<'_> {
         let awaited = Vec::from_iter(found.into_iter().filter_map(|(key, (wanted, record, command))| {
             let mut successors = self.successors(key, &record)?;
             let confirmed = self.held.geo_acks.confirmed(&successors);
+            let is_inherited =
+                self.state(|state| state.applied_by(command.request)).is_some_and(|by| by != self.router.here);
             let index = match wanted {
+                _ if is_inherited => index?,
                 Confirmation::Entry(index) => index,
                 Confirmation::LastChange => {
                     self.held.group.machine().last_change(key, confirmed, (0, record.written))?
                 }
             };
             successors.logout = self.offer_to_streams(key, command, index);
-            (index > confirmed && !by_sender.contains(key)).then_some((successors, index))
+            (index > confirmed && (successors.count() > 1 || !by_sender.contains(key))).then_some((successors, index))
         }));
         if !awaited.is_empty() {
             self.router.waits.count(WaitReason::Logout);
@@ -176,11 +179,14 @@ impl LeaderView<'_> {
         self.router.world.borrow().as_ref().is_some_and(|world| world.is_leased(self.router.here))
     }
 
-    /// Any one of the regions that could take a session over; `None` if its logout is not confirmed.
+    /// Enough of the regions that could take a session over; `None` if its logout is not confirmed.
     fn successors(&self, key: &Key, record: &Record) -> Option<RequiredAcks> {
         (self.confirms_logouts(key) && self.is_leased()).then_some(())?;
-        let regions =
-            self.router.world.borrow().as_ref()?.move_witnesses(self.router.here, record.home, key.namespace());
-        (!regions.is_empty()).then(|| RequiredAcks::some_of(1, regions, [key.slot()].into()))
+        let world = self.router.world.borrow().clone()?;
+        let regions = world.move_witnesses(self.router.here, record.home, key.namespace());
+        let count = world.logout_quorum(regions.len());
+        let is_isolated =
+            self.router.leases.is_waived(key) && regions.iter().filter(|it| self.router.is_up(**it)).count() < count;
+        (count > 0 && !is_isolated).then(|| RequiredAcks::some_of(count, regions, [key.slot()].into()))
     }
 }

@@ -1,13 +1,16 @@
-//! Lets requests wait while a region gets its sessions back. Nobody acts for them then, as after a loss, but only for a few
-//! round trips, and a person has chosen that moment.
+//! Holds requests at their shard's leader during a failback, where writes have no receipts: before format 14, and in store migrations.
 //!
-//! The region that acts next does not know what the one before has answered. So a write waits only where it is certain that
-//! nothing was written.
+//! The next primary does not know what the last one has answered then. So a write waits only where it is certain that nothing was
+//! written. Otherwise all requests wait at their client's node: see `pipeline/route/failover`.
 
 use super::SessionRouter;
 use crate::shards::Shard;
 use sojourn_consensus::shard::WriteBatch;
-use sojourn_core::{Bug, RegionId, control::Phase, timing::ATTEMPT};
+use sojourn_core::{
+    Bug, RegionId,
+    control::{ControlState, Phase},
+    timing::ATTEMPT,
+};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -18,11 +21,25 @@ const TAIL: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(20);
 
 impl SessionRouter {
-    /// Whether some region is getting its sessions back, or has just now.
-    pub(crate) fn is_failing_back(&self) -> bool {
-        let is_recent = self.failback_heard.lock().is_some_and(|heard| heard.elapsed() < TAIL);
-        let is_near = is_recent || self.world.borrow().as_ref().is_some_and(|world| world.is_failing_back());
+    /// Whether a planned failover or a failback is in progress, or has just ended.
+    pub(crate) fn is_handing_over(&self) -> bool {
+        let is_recent = self.handover_heard.lock().is_some_and(|heard| heard.elapsed() < TAIL);
+        let is_near = is_recent || self.world.borrow().as_ref().is_some_and(|world| self.is_planned(world));
         is_near && !self.plants.has(Bug::FailbacksRefuse)
+    }
+
+    pub(crate) fn is_planned(&self, world: &ControlState) -> bool {
+        if self.has_receipts() { world.has_planned_handover() } else { world.is_failing_back() }
+    }
+
+    /// Whether leaders hold requests now.
+    pub(crate) fn is_failing_back(&self) -> bool {
+        self.is_handing_over() && self.may_hold_requests()
+    }
+
+    fn may_hold_requests(&self) -> bool {
+        !self.has_receipts()
+            || self.agreed.machine().now().namespaces.values().any(|it| it.policy.moving.migration.is_some())
     }
 
     /// Pauses if a request that `began` then and finds that nobody acts for `home` should be tried again, and returns whether it
@@ -33,7 +50,7 @@ impl SessionRouter {
             let home = world.as_ref().and_then(|world| world.regions.get(&home));
             home.is_some_and(|home| matches!(home.phase, Phase::Returning(_))) && !self.plants.has(Bug::FailbacksRefuse)
         };
-        let waits = began.elapsed() < ATTEMPT && (self.is_failing_back() || is_returning());
+        let waits = began.elapsed() < ATTEMPT && self.may_hold_requests() && (self.is_handing_over() || is_returning());
         if waits {
             sleep(PAUSE).await;
         }
@@ -64,8 +81,8 @@ impl SessionRouter {
         while self.is_too_early(held, batch) && self.pause_for_failback(self.here, began).await {}
     }
 
-    /// Notes that a failback is under way, or was until now.
-    pub(crate) fn note_failback(&self) {
-        *self.failback_heard.lock() = Some(Instant::now());
+    /// Notes that a planned handover is in progress, or was until now.
+    pub(crate) fn note_handover(&self) {
+        *self.handover_heard.lock() = Some(Instant::now());
     }
 }

@@ -56,6 +56,7 @@ async fn until_leased(LeaderView { router, held, .. }: &LeaderView<'_>) -> Resul
     // Its own lease rules that out, also while it waits for the lease of a region that it has just taken over.
     let own_epoch = || sessions.audit(|state| state.acts_for(router.here));
     while !sessions.vouches(&router.leases)
+        && !router.leases.has_waiver()
         && !own_epoch().is_some_and(|epoch| router.leases.is_valid(router.here, epoch))
     {
         if !router.is_failing_back() || !router.pause_for_failback(router.here, began).await {
@@ -83,7 +84,10 @@ fn logout_probes(view: &LeaderView<'_>, primary: RegionId, commands: &[Command])
         });
     }
     keys.retain(|key| view.confirms_logouts(key) && is_replicating(view, primary, key));
-    keys.retain(|key| world.move_witnesses(primary, primary, key.namespace()).contains(&view.router.here));
+    keys.retain(|key| {
+        let witnesses = world.move_witnesses(primary, primary, key.namespace());
+        witnesses.contains(&view.router.here) && world.logout_quorum(witnesses.len()) == 1
+    });
     keys.into_iter().map(|key| Command::internal(key.clone(), Op::LogoutVersion)).collect()
 }
 

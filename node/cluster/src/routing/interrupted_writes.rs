@@ -1,4 +1,4 @@
-//! Completes a write that this region applied, but could not acknowledge before it was failed over.
+//! Completes a write that this region applied, but could not acknowledge before it was failed over, if it has no receipt.
 //!
 //! Reconciliation takes the write to the successor, but not its request id, so sending it there would apply it twice. This shard
 //! still has its outcome, which holds unless the successor has written the same keys meanwhile.
@@ -18,6 +18,7 @@ impl SessionRouter {
     /// The same if another region has taken over the command's key from this one.
     pub(super) fn interrupted_write(&self, held: &Shard, command: &Command) -> Option<Outcome> {
         let (outcome, home) = (applied_before(held, command)?, self.home_of(held, &command.key));
+        held.group.machine().audit(|state| state.applied_by(command.request)).is_none().then_some(())?;
         let was_primary = self.world.borrow().as_ref()?.regions.get(&home)?.cut.keys().any(|(by, _)| *by == self.here);
         was_primary.then_some(outcome)
     }

@@ -24,6 +24,7 @@ pub(crate) mod snapshots;
 pub(crate) mod unreconciled;
 mod view;
 pub mod waits;
+pub(crate) mod write_groups;
 pub(crate) mod writes;
 
 pub use crate::rpc::region_client::Asked;
@@ -67,6 +68,9 @@ use waits::WaitCounts;
 
 /// The format since which keys move because a request needs that.
 const KEYS_MOVE_SINCE: u8 = 12;
+
+/// The format since which the result of a write travels with its session.
+const RECEIPTS_SINCE: u8 = 14;
 
 /// How far a request may be forwarded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,8 +125,8 @@ pub struct SessionRouter {
     pub(crate) clock: Arc<SlewedClock>,
     /// Sessions that moved to another home region and were seen there.
     pub(crate) in_transit: InTransit,
-    /// When this node last heard of a failback.
-    pub(crate) failback_heard: Mutex<Option<Instant>>,
+    /// When this node last heard of a planned failover or a failback.
+    pub(crate) handover_heard: Mutex<Option<Instant>>,
     /// Limits how many sessions this node moves to other home regions at a time.
     pub(crate) departures: Arc<Semaphore>,
     /// How often requests have waited for other regions.
@@ -148,6 +152,11 @@ impl SessionRouter {
     /// A limit of [`sojourn_core::timing`], lengthened while links are slow.
     pub(crate) fn scale(&self, limit: Duration) -> Duration {
         self.regions.client().map_or(limit, |client| client.directory.health.scale(limit))
+    }
+
+    /// Whether any primary recognises a write that is sent again under its request id.
+    pub(crate) fn has_receipts(&self) -> bool {
+        self.written.now() >= RECEIPTS_SINCE
     }
 
     fn has_passed(&self, deadline: Deadline) -> bool {
@@ -312,6 +321,7 @@ fn not_proposed(home: RegionId, error: &Unavailable) -> WriteError {
         Unavailable::NoLeader { .. }
         | Unavailable::HomeAway { .. }
         | Unavailable::InUse { .. }
+        | Unavailable::WriteFailed { .. }
         | Unavailable::Loading
         | Unavailable::Undecided(_)
         | Unavailable::OldStore { .. }

@@ -152,6 +152,9 @@ impl SessionRouter {
         if !is_unreachable {
             return false;
         }
+        if self.leases.is_waived(key) && !round.has_seen && self.may_miss(key, region) {
+            return true;
+        }
         if !round.acting.contains(&region) {
             // Until its successor has caught up, a session may be known to it and to few others.
             let is_replaced = has_majority || world.regions.values().all(|home| home.handover().is_none());
@@ -166,7 +169,7 @@ impl SessionRouter {
         has_majority && is_silent() && !round.has_seen && !is_partial(held, key) && self.may_miss(key, region)
     }
 
-    fn is_up(&self, region: RegionId) -> bool {
+    pub(super) fn is_up(&self, region: RegionId) -> bool {
         self.regions.client().is_none_or(|client| client.directory.health.region(region) == RegionHealth::Up)
     }
 

@@ -3,18 +3,19 @@
 //! The successor lacks this region's last writes. A user who read its copy and saved that would lose them for good. The failover
 //! controller reconciles all keys, but requests cannot wait for that. Both send a write under the same request id, so it counts once.
 
-use super::{SessionRouter, not_proposed};
+use super::{
+    SessionRouter, not_proposed,
+    write_groups::{Unreplicated, settle_command},
+};
 use crate::shards::Shard;
-use sha2::{Digest, Sha256};
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{
-    Command, Key, Outcome, Record, RegionId, Request, Stamp,
+    Key, Outcome, Stamp,
     control::{ControlState, Region},
-    duties::{CopiedUpTo, settle_op},
+    duties::CopiedUpTo,
     policy::TOMBSTONE_MS_MIN,
     tombstones::Return,
 };
-use sojourn_proto::wire::encode;
 
 impl SessionRouter {
     /// Returns once the primaries of these keys have all that this region wrote to them. Call it after choosing the primary, so
@@ -46,14 +47,15 @@ impl SessionRouter {
         let (not_yet, primary) = (WriteError::NotActing(home.id), home.holders().first().copied());
         let mut commands = Vec::new();
         for key in keys {
-            for record in self.unreplicated(held, home, key).await? {
-                let primary = primary.ok_or(not_yet)?;
-                if world.residency.tells((self.here, primary), key, &record) {
-                    let key = world.residency.told_under(primary, key, &record);
-                    commands.push(settle_command(self.here, home, Return::Merge, &key, &record));
-                }
+            let unreplicated = self.unreplicated(held, home, key);
+            let writes = unreplicated.writes_of(key).await?;
+            if !writes.is_empty() {
+                let to = primary.ok_or(not_yet)?;
+                let command = |group| settle_command((self.here, to), (home, &world.residency), Return::Merge, group);
+                commands.extend(unreplicated.groups(writes, to).await?.into_iter().filter_map(command));
             }
         }
+        commands.dedup_by_key(|command| command.request);
         commands.retain(|command| !held.reconciled.lock().contains(&command.request));
         let Some(primary) = primary.filter(|_| !commands.is_empty()) else { return Ok(()) };
         if !has_promised || !self.may_merge(world, home) {
@@ -69,22 +71,10 @@ impl SessionRouter {
         Ok(())
     }
 
-    /// What the shard wrote to a key for `home` beyond the recovery point.
-    async fn unreplicated(&self, held: &Shard, home: &Region, key: &Key) -> Result<Vec<Record>, WriteError> {
+    fn unreplicated<'a>(&self, held: &'a Shard, home: &Region, key: &Key) -> Unreplicated<'a> {
         let (sessions, shard) = (held.group.machine(), self.agreed.machine().now().slots.shard(key.slot()));
         let copied = CopiedUpTo::of(home, (self.here, shard), sessions.audit(|state| !state.holds().is_empty()));
-        let mut records =
-            sessions.unsettled_writes((home.id, home.epoch), copied.stamp, key).await.map_err(|error| {
-                tracing::error!(%error, "cannot read a session from the storage engine");
-                WriteError::Stopped
-            })?;
-        // Listing the changes is slow, and only decides ties.
-        if records.iter().any(|record| record.written == copied.stamp)
-            && let Some(changed) = sessions.changed_after(copied.index)
-        {
-            records.retain(|record| copied.excludes(key, record, &changed));
-        }
-        Ok(records)
+        Unreplicated { sessions, home: (home.id, home.epoch), copied }
     }
 
     /// Whether the others still have all tombstones that this region has missed. If not, a merge could undo a logout, and requests
@@ -104,15 +94,4 @@ impl SessionRouter {
         let shortest_ms = region.namespaces.values().map(|namespace| namespace.policy.foreign_absolute_ms).min();
         home.is_outlasted(now, shortest_ms.unwrap_or(0)) && !world.is_only_holder(home.id)
     }
-}
-
-/// The command that reconciles one write of region `by`. Its request id follows from the handover, the key and the version.
-pub(crate) fn settle_command(by: RegionId, home: &Region, how: Return, key: &Key, mine: &Record) -> Command {
-    let origin = nonzero_hash(&[b"return", &encode(&(by, (home.id, home.epoch)))[..]].concat());
-    let request = Request { origin, sequence: nonzero_hash(&encode(&(key.clone(), mine.version))), settled: 0 };
-    Command { request, ..Command::internal(key.clone(), settle_op(by, home, how, key, mine)) }
-}
-
-fn nonzero_hash(bytes: &[u8]) -> u64 {
-    Sha256::digest(bytes).first_chunk().map_or(0, |first| u64::from_le_bytes(*first)).max(1)
 }

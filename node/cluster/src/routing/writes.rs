@@ -15,6 +15,9 @@ use tokio::time::{Instant, sleep};
 /// The pause before a write that was turned away is planned again, so that replicas can catch up.
 const REDIRECT_PAUSE: Duration = Duration::from_millis(100);
 
+/// The outcome of a program whose reply this region has inherited.
+pub(crate) const HAS_RUN: Outcome = Outcome::Refused(Refusal::Exists);
+
 /// Commands on their way to their primaries. Those that share a key take effect in their order.
 pub(crate) struct Writes<'a> {
     router: &'a Arc<SessionRouter>,
@@ -93,6 +96,10 @@ impl<'a> Writes<'a> {
             }
             WriteStep::AwaitPrimary(home) => return Err(WriteError::NotActing(home).into()),
             WriteStep::Redirect => return Err(WriteError::NotLeader.into()),
+            // The program has run at an earlier primary, so its sender must not run it again.
+            WriteStep::Refuse(Refusal::Deferred) if view.state(|state| state.applied_by(command.request)).is_some() => {
+                self.end(HAS_RUN)
+            }
             WriteStep::Refuse(refusal) => self.end(Outcome::Refused(refusal)),
         }
         Ok(())
@@ -280,7 +287,7 @@ async fn answer_without_writing(
     }
     // A miss is answered like a read.
     view.router.still_answers(view.held, &[]).await?;
-    if !view.held.group.machine().vouches(&view.router.leases) {
+    if !view.held.group.machine().vouches(&router.leases) && !router.leases.is_waived(&command.key) {
         return Err(WriteError::NotActing(view.here()));
     }
     // An earlier command may have created the session in this region's primary.

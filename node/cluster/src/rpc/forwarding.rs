@@ -119,7 +119,19 @@ wire_enum!(Unavailable {
     8 => Undecided[why],
     9 => OldStore { reason, retry_after_ms },
     @12 10 => InUse { name, retry_after_ms },
+    @14 96 => WriteFailed { cause, may_be_applied },
 });
+
+/// As text, so that no message can nest errors without limit.
+impl Wire for crate::backend::Underlying {
+    fn put(&self, out: &mut Writer) {
+        self.to_string().put(out);
+    }
+
+    fn take(input: &mut Reader<'_>) -> Result<Self, WireError> {
+        Ok(Self(Box::new(Unavailable::Undecided(String::take(input)?))))
+    }
+}
 
 /// The result of a call between regions.
 #[derive(Clone, Debug, PartialEq)]

@@ -62,6 +62,10 @@ pub const SHARD_REPORT: Call<Plain<ShardId>, FromLeader<ShardReport>> = Call::ne
 /// A page of a shard's unreplicated writes for one home region.
 pub const CATCH_UP: Call<Plain<(ShardId, PageRequest)>, Unversioned<FromLeader<CatchUpPage>>> = Call::new(22).bulk();
 
+/// The same in the groups in which this primary reconciles them.
+pub const WRITE_GROUPS: Call<Versioned<((ShardId, RegionId), PageRequest)>, FromLeader<GroupPage>> =
+    Call::new(96).since(14).bulk();
+
 /// Which request origins are the called node's, each with the sequence number below which it retries nothing.
 pub const SETTLED: Call<Plain<Vec<u64>>, Plain<Vec<(u64, u64)>>> = Call::new(23).untagged();
 
@@ -129,6 +133,9 @@ pub type CatchUpPage = (Vec<(Key, Record)>, Option<Key>);
 /// What a page is requested for: the home region and the epoch under which others act for it, the position up to which
 /// they have the writes, and the span of keys.
 pub type PageRequest = ((RegionId, u32), (CopiedUpTo, Span));
+
+/// Some groups, and the last key that the page covers.
+pub type GroupPage = (Vec<sojourn_core::duties::WriteGroup>, Option<Key>);
 
 /// A namespace and some of its channels.
 pub type Channels = (NamespaceId, Vec<Box<[u8]>>);

@@ -29,7 +29,7 @@ use std::collections::BTreeMap;
 pub const FOLLOW: Call<Versioned<Follow>, Plain<FollowReply>> = Call::new(30).bulk();
 
 /// A page of a full resync.
-pub const COPY: Call<Versioned<CopyRequest>, Unversioned<Compressed<CopyReply>>> = Call::new(31).bulk();
+pub const COPY: Call<Versioned<CopyRequest>, Compressed<CopyReply>> = Call::new(31).bulk();
 
 /// A follower's acknowledgement and heartbeat.
 pub const TICK: Call<Checked<Tick>> = Call::new(32).untagged();
@@ -57,7 +57,7 @@ pub const DIGESTS: Call<Checked<DigestRequest>, Unversioned<Compressed<Option<Di
     Call::new(44).bulk().untagged();
 
 /// A page of what a shard holds of a home region's sessions.
-pub const CATCH_UP: Call<Versioned<CatchUpRequest>, Unversioned<Compressed<CatchUpReply>>> = Call::new(45).bulk();
+pub const CATCH_UP: Call<Versioned<CatchUpRequest>, Compressed<CatchUpReply>> = Call::new(45).bulk();
 
 /// [`SETTLED`](super::local::SETTLED) for all nodes of the called region.
 pub const SETTLED: Call<Checked<Vec<u64>>, Versioned<Vec<(u64, u64)>>> = Call::new(46);

@@ -17,7 +17,10 @@ use std::{
     },
     time::Duration,
 };
-use tokio::{sync::oneshot, time::timeout};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, timeout},
+};
 
 /// How long a write waits for other regions. Nodes that forwarded it look for another leader after two seconds of
 /// silence.
@@ -38,6 +41,8 @@ pub struct GeoAcks {
     /// Writes that wait for other regions, or will once they are logged here.
     under_way: AtomicUsize,
     pub(crate) logouts: PendingLogouts,
+    /// When a stream last had more to send than its link takes.
+    pub(crate) backlog_seen: Mutex<Option<Instant>>,
 }
 
 /// How many other regions have to log a batch, and which slots it concerns.
@@ -52,6 +57,11 @@ pub(crate) struct RequiredAcks {
 }
 
 impl RequiredAcks {
+    /// How many regions have to confirm.
+    pub fn count(&self) -> usize {
+        self.regions.into()
+    }
+
     /// Whether a region's confirmation counts.
     pub fn counts(&self, region: RegionId) -> bool {
         self.among.as_ref().is_none_or(|among| among.contains(&region))
@@ -318,7 +328,9 @@ mod tests {
             epoch: 2,
             is_contested: false,
             how: Return::Merge,
-            orphans: Vec::new()
+            orphans: Vec::new(),
+            transactions: Vec::new(),
+            receipts: Vec::new()
         }));
     }
 

@@ -2,7 +2,11 @@
 
 use parking_lot::Mutex;
 use sojourn_core::{Key, Record, RegionId, state::HomeEpochs};
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
 use tokio::{sync::Notify, time::Instant};
 
 /// A command with more keys waits for the stream.
@@ -26,19 +30,19 @@ pub(crate) struct PendingLogout {
     pub acts: HomeEpochs,
     /// All have the same home region.
     pub records: Vec<(Key, Arc<Record>)>,
-    logged_by: Mutex<Vec<RegionId>>,
+    logged_by: Mutex<BTreeSet<RegionId>>,
     logged: Notify,
 }
 
 impl PendingLogout {
     pub fn note_logged(&self, region: RegionId) {
-        self.logged_by.lock().push(region);
+        self.logged_by.lock().insert(region);
         self.logged.notify_one();
     }
 
-    /// Completes when a region that `counts` has logged the records.
-    pub async fn until_logged(&self, counts: impl Fn(RegionId) -> bool) {
-        while !self.logged_by.lock().iter().any(|region| counts(*region)) {
+    /// Completes when enough regions that count have logged the records.
+    pub async fn until_logged(&self, enough: usize, counts: impl Fn(RegionId) -> bool) {
+        while self.logged_by.lock().iter().filter(|region| counts(**region)).count() < enough {
             self.logged.notified().await;
         }
     }

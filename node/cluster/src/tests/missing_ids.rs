@@ -130,7 +130,14 @@ async fn replicate(world: &World, life: Life) {
     let piece =
         Piece::Held { asked: NEVER, home: HOME, epoch: 0, records: vec![(key(7), replica)], edits: Default::default() };
     let source = Source { region: HOME, shard: ShardId(0) };
-    let absorbed = Box::new(Absorbed { source, as_of: 0, believed: HomeEpochs::new(), unreconciled: [].into(), piece });
+    let absorbed = Box::new(Absorbed {
+        source,
+        as_of: 0,
+        believed: HomeEpochs::new(),
+        unreconciled: [].into(),
+        piece,
+        receipts: Vec::new(),
+    });
     let command = Command { op: Op::Absorb { absorbed }, ..set(7, 0) };
     let outcome = world.node(1).store.write_within(ForwardScope::Region, vec![command]).await.pop();
     assert_eq!(outcome, Some(Ok(Outcome::Count(1))));

@@ -10,10 +10,10 @@
 
 use super::{Sessions, WriteError, entry::WriteBatch};
 use parking_lot::RwLock;
-use sojourn_core::{Key, Outcome, Refusal, RegionId, State, control::FailoverMode, lease::Lease};
+use sojourn_core::{Key, NamespaceId, Outcome, Refusal, RegionId, State, control::FailoverMode, lease::Lease};
 use sojourn_storage::env::{Clock, millis};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -28,12 +28,29 @@ pub struct Leases {
     /// Used without leases: until this time the node answers nothing, because it does not know yet whether its region
     /// still acts.
     doubt_until_ms: AtomicU64,
+    /// The namespaces that are served without a lease, because the region is isolated.
+    waived: RwLock<BTreeSet<NamespaceId>>,
 }
 
 impl Leases {
     /// No leases yet.
     pub fn new(clock: Arc<dyn Clock>) -> Self {
-        Self { clock, held: RwLock::default(), doubt_until_ms: AtomicU64::new(0) }
+        Self { clock, held: RwLock::default(), doubt_until_ms: AtomicU64::new(0), waived: RwLock::default() }
+    }
+
+    /// Lets clients use these namespaces without a lease, and no others.
+    pub fn waive(&self, namespaces: BTreeSet<NamespaceId>) {
+        *self.waived.write() = namespaces;
+    }
+
+    /// Whether any namespace is served without a lease.
+    pub fn has_waiver(&self) -> bool {
+        !self.waived.read().is_empty()
+    }
+
+    /// Whether that of this key is.
+    pub fn is_waived(&self, key: &Key) -> bool {
+        self.waived.read().contains(&key.namespace())
     }
 
     /// This machine's `CLOCK_BOOTTIME` in milliseconds. Must be read before a lease is requested.
@@ -127,13 +144,17 @@ impl Sessions {
             // The shard that acts for this home region answers, even if one of the sessions has moved to another home
             // region since.
             Some(home) => self.claim_on(leases, |_| vec![Some(home)]),
+            None if batch.clears() => self.claim_on(leases, |state| homes_of(state, batch.keys())),
             None => self.claim(leases, batch.keys()),
         }
     }
 
     /// The claim for a result about these sessions.
     pub fn claim(&self, leases: &Leases, keys: &[Key]) -> Claim {
-        self.claim_on(leases, |state| keys.iter().map(|key| state.record(key).map(|record| record.home)).collect())
+        if !keys.is_empty() && keys.iter().all(|key| leases.is_waived(key)) {
+            return Claim::Leased { acting: Vec::new(), other: None };
+        }
+        self.claim_on(leases, |state| homes_of(state, keys))
     }
 
     /// The claim for a result about sessions of these home regions. `None` stands for an unknown session, which may
@@ -212,6 +233,10 @@ impl Sessions {
             None => Ok(()),
         }
     }
+}
+
+fn homes_of(state: &State, keys: &[Key]) -> Vec<Option<RegionId>> {
+    keys.iter().map(|key| state.record(key).map(|record| record.home)).collect()
 }
 
 /// Whether the shard has logged that it answers only with a valid lease.

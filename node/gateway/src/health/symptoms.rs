@@ -143,7 +143,7 @@ impl Symptoms {
     /// What is said of so many failed requests.
     pub fn failed(&self, count: u64, name: impl Fn(RegionId) -> String) -> Failed {
         let name = |region| name(RegionId(region));
-        let failure = self.failure.lock().clone();
+        let failure = self.failure.lock().clone().map(Unavailable::into_cause);
         let (cause, why) = match failure {
             None => (Cause::Other, "the requests timed out".to_owned()),
             Some(Unavailable::NoLeader { shard, .. }) => {

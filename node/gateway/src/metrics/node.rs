@@ -75,6 +75,9 @@ fn state(make: &Maker<'_>, node: Option<&RegionNode>, status: Option<&NodeStatus
     let is_isolated = node.is_some_and(|node| node.host.connectivity() == Connectivity::Isolated);
     let is_ready = status.is_some_and(|status| status.ready) && !is_isolated;
     make.gauge("ready", "Whether the node can serve sessions.")?.set(is_ready.into());
+    let has_waiver = node.is_some_and(|node| node.host.leases().has_waiver());
+    make.gauge("serving_in_isolation", "Whether the node serves its region's sessions without a lease.")?
+        .set(has_waiver.into());
 
     let busy = f64::from(status.and_then(|status| status.busy_permille).unwrap_or(0)) / 1_000.0;
     make.number("node_busy_ratio", "Fraction of its CPU capacity that the node used in the last minute.")?.set(busy);

@@ -6,7 +6,6 @@ use crate::{
     command_table::{ALL_KEYS, Spec, TRANSACTIONS, flag::*},
     error::Error,
 };
-use sojourn_core::Projection;
 use std::{collections::BTreeSet, sync::Arc};
 
 pub const COMMANDS: &[Spec] = &[
@@ -55,17 +54,16 @@ fn watch(call: &mut Call<'_>) -> Planned {
     }
     let server = Arc::clone(call.server);
     Ok(Plan::task(async move {
-        let views = server.views(&keys, &Projection::Summary).await;
-        let views = views.into_iter().collect::<Result<Vec<_>, Error>>()?;
+        let versions = crate::watched::versions(&server, &keys).await?;
         finishing(move |session, reply| {
             // For a key that is watched twice, the version that was read first counts.
             let mut new = BTreeSet::from_iter(keys.iter().cloned());
             for (watched, _) in &session.watched {
                 new.remove(watched);
             }
-            for (key, view) in keys.into_iter().zip(views) {
+            for (key, version) in keys.into_iter().zip(versions) {
                 if new.remove(&key) {
-                    session.watched.push((key, view.map(|view| view.version)));
+                    session.watched.push((key, version));
                 }
             }
             reply.ok();

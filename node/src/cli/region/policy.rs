@@ -6,7 +6,7 @@ use crate::cli::{
     output,
 };
 use anyhow::ensure;
-use clap::Args;
+use clap::{Args, builder::BoolishValueParser};
 use sojourn_admin::{
     api::{LossPolicy, Regions},
     operations,
@@ -29,6 +29,9 @@ pub struct PolicyArgs {
     /// resync
     #[arg(long, value_name = "COUNT")]
     tombstones: Option<u64>,
+    /// Whether a region that is cut off keeps serving its own sessions and new logins
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
+    keep_serving: Option<bool>,
     #[command(flatten)]
     consent: ConsentArgs,
 }
@@ -42,12 +45,12 @@ fn lease_ms(text: &str) -> Result<u64, String> {
 /// # Errors
 /// What went wrong, and what to do about it.
 pub async fn run(client: &Client, args: PolicyArgs) -> anyhow::Result<()> {
-    let PolicyArgs { failover, failback, lease, tombstones, consent } = args;
+    let PolicyArgs { failover, failback, lease, tombstones, keep_serving, consent } = args;
     ensure!(
-        failover.is_some() || failback.is_some() || lease.is_some() || tombstones.is_some(),
-        "nothing to change\n  pass --failover or --failback with automatic or operator, --lease DURATION, or --tombstones COUNT"
+        failover.is_some() || failback.is_some() || lease.is_some() || tombstones.is_some() || keep_serving.is_some(),
+        "nothing to change\n  pass --failover or --failback with automatic or operator, --lease DURATION, --keep-serving BOOL, or --tombstones COUNT"
     );
-    let policy = LossPolicy { failover, failback, lease_ms: lease, tombstones_max: tombstones };
+    let policy = LossPolicy { failover, failback, lease_ms: lease, tombstones_max: tombstones, keep_serving };
     let now = client.call(operations::get_regions()).await;
     consent.ask(&or_why_not(now.map(|now| foreseen(&now, &policy)))?)?;
     client.call(operations::set_failover_policy(&policy)).await?;
@@ -55,7 +58,10 @@ pub async fn run(client: &Client, args: PolicyArgs) -> anyhow::Result<()> {
 }
 
 /// What the change means, in sentences.
-fn foreseen(now: &Regions, LossPolicy { failover, failback, lease_ms, tombstones_max }: &LossPolicy) -> String {
+fn foreseen(
+    now: &Regions,
+    LossPolicy { failover, failback, lease_ms, tombstones_max, keep_serving }: &LossPolicy,
+) -> String {
     let (decides, lease_ms) = (failover.as_ref().unwrap_or(&now.failover), lease_ms.unwrap_or(now.lease_ms));
     let (lease, before) = (show_duration(lease_ms), show_duration(now.lease_ms));
     let mut text = match (decides.as_str(), now.failover == *decides) {
@@ -78,6 +84,14 @@ fn foreseen(now: &Regions, LossPolicy { failover, failback, lease_ms, tombstones
         (Some("operator"), true) => "A region will not fail back until an operator runs `sojourn region failback`.\n",
         _ => "",
     });
+    match (keep_serving, now.keep_serving) {
+        (Some(true), false) => text.extend([
+            "A region without a lease will keep serving, also after others have failed it over.\n",
+            super::keep_serving::COST,
+        ]),
+        (Some(false), true) => text.push_str("A region without a lease will stop serving.\n"),
+        _ => {}
+    }
     if let Some(count) = tombstones_max {
         let before = now.tombstones_max;
         text.push_str(&format!("The tombstone limit for an absent region will be {count}, instead of {before}.\n"));

@@ -230,15 +230,22 @@ fn became(orphans: &Orphans) -> String {
 /// Describes which writes of each shard may be missing. Shards with the same text share a line.
 fn missing(cuts: &[Cut]) -> Vec<String> {
     let mut alike: BTreeMap<(&str, &str, String), Vec<String>> = BTreeMap::new();
-    for Cut { region, shard, at, entries, ms, since_ms: _ } in cuts {
+    for Cut { region, shard, at, entries, ms, silent_ms, since_ms: _ } in cuts {
         let entries = if *entries == 0 { String::new() } else { format!(" (log entries: at least {entries})") };
         let (before, after) = match *ms {
             0 => ("no writes to ", format!("are missing; {at} has them all")),
             EVER_MS.. => ("", "never replicated a write; any write just before the failure is missing".to_owned()),
+            ms if *silent_ms > 0 => (
+                "writes to ",
+                format!(
+                    "from {} before the last contact onwards may be missing{entries}; {at} is the most up to date",
+                    about(ms.saturating_sub(*silent_ms).max(1).next_multiple_of(1_000))
+                ),
+            ),
             ms => (
                 "writes to ",
                 format!(
-                    "in the last {} before the failure may be missing{entries}; {at} is the most up to date",
+                    "in the last {} before the failover may be missing{entries}; {at} is the most up to date",
                     about(ms.next_multiple_of(1_000))
                 ),
             ),
@@ -359,6 +366,7 @@ The conflict log has 2 entries: see `sojourn region conflicts`
             at: "eu".to_owned(),
             entries: 0,
             ms,
+            silent_ms: 0,
             since_ms: 0,
         };
         let mut status = Regions::new("eu", RegionId(1), Some(&view(false)));
@@ -370,7 +378,7 @@ The conflict log has 2 entries: see `sojourn region conflicts`
         let expected = format!(
             "na: shard 1 of apac never replicated a write; {missing}\n\
              na: shards 1, 2 of na never replicated a write; {missing}\n\
-             na: writes to shards 0, 3 of na in the last 2s before the failure may be missing; eu is the most up to \
+             na: writes to shards 0, 3 of na in the last 2s before the failover may be missing; eu is the most up to \
              date\n"
         );
         assert!(text.ends_with(&expected), "{text}");

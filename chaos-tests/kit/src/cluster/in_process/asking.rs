@@ -54,8 +54,19 @@ impl Region {
                     let (records, elsewhere, held) = (Vec::new(), Vec::new(), BTreeMap::new());
                     let piece = Piece::Page { asked, begin, span, homes, replaces, records, elsewhere, held };
                     // Who leads no more has lost nothing; whoever leads by then is asked anew.
-                    let _lost =
-                        led.absorb(Absorbed { source, as_of: 1, believed, unreconciled: [].into(), piece }, true).await;
+                    let _lost = led
+                        .absorb(
+                            Absorbed {
+                                source,
+                                as_of: 1,
+                                believed,
+                                unreconciled: [].into(),
+                                piece,
+                                receipts: Vec::new(),
+                            },
+                            true,
+                        )
+                        .await;
                 }
                 if led.sessions().record(&key(id)).is_none() {
                     return mended;

@@ -47,6 +47,7 @@ fn check_leases(evidence: &Evidence<'_>, findings: &mut Findings) {
         let late: Vec<_> = answers.map(|applied| later(&begun, applied, call.invoked.at)).collect();
         if let Some((by, (epoch, at))) = late.iter().flatten().next()
             && late.iter().all(Option::is_some)
+            && !evidence.met_isolation(by.region, call)
         {
             findings.report(format!(
                 "call {number} in region {}, asked at {:?}, was acknowledged by {by:?}, although epoch {epoch} had begun at \

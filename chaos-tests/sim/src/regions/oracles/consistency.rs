@@ -11,7 +11,7 @@ use crate::{
     },
 };
 use sojourn_cluster::shards::staleness::LOST_AFTER;
-use sojourn_core::{Key, key_leases::LEASE_MS, policy::Consistency};
+use sojourn_core::{Key, RegionId, key_leases::LEASE_MS, policy::Consistency, timing::RECONNECT};
 use std::time::Duration;
 
 /// How long a region is silent before lookups go on without it, under automatic failover.
@@ -35,6 +35,18 @@ impl Evidence<'_> {
         self.regions.plan.losses() == Losses::Automatic && self.regions.plan.consistency() != Consistency::Bounded
     }
 
+    /// Whether a region served without a lease at some time from `from` to `to`.
+    pub fn was_isolated(&self, region: RegionId, from: Duration, to: Duration) -> bool {
+        let is_within = |at: Duration| from <= at + SAMPLE_EVERY && at <= to + SAMPLE_EVERY;
+        self.regions.samples.lock().isolations.iter().any(|(at, of)| *of == region && is_within(*at))
+    }
+
+    /// The same during a call, in the default namespace.
+    pub fn met_isolation(&self, region: RegionId, call: &Call) -> bool {
+        !self.regions.plan.waits_for_others()
+            && call.ended.is_some_and(|ended| self.was_isolated(region, call.invoked.at, ended.at))
+    }
+
     /// Whether this delete is acknowledged only once it would survive a failover.
     pub fn confirms_logout(&self, key: &Key, delete: &Change) -> bool {
         let mut others = self.regions.all.iter().map(|world| world.seat.region).filter(|it| *it != delete.by.region);
@@ -44,6 +56,7 @@ impl Evidence<'_> {
         self.anticipates_failover()
             && self.is_configured(delete.by.at)
             && has_successor
+            && !self.was_isolated(delete.by.region, delete.by.at, delete.by.at + RECONNECT)
             && session.is_some_and(|session| session.lives() && !session.record.is_brief())
     }
 
@@ -58,6 +71,10 @@ impl Evidence<'_> {
         let Some(ended) = call.ended else { return false };
         if has_token || has_arrived || matches!(self.nature(key), Some(Nature::Minted | Nature::Owned)) {
             return false;
+        }
+        let here = self.regions.all[call.region].seat.region;
+        if self.was_isolated(here, call.invoked.at.saturating_sub(KEY_LEASE), ended.at) {
+            return true;
         }
         let silence = if self.anticipates_failover() { SILENT_AFTER } else { LOST_AFTER } - 2 * SAMPLE_EVERY;
         let looked_up = call.invoked.at.saturating_sub(KEY_LEASE + SAMPLE_EVERY)..=ended.at + SAMPLE_EVERY;

@@ -1,5 +1,4 @@
-//! A write that was asked for several times under one name, through whatever region, happens once, as long as one region acts for its
-//! home: who acts after another does not know what that one has answered.
+//! A write that was asked for several times under one name, through whatever region, happens once, also across failovers and moves.
 
 use super::{Evidence, Findings, Nature};
 use crate::{ledger::Told, regions::history::Asked};
@@ -16,8 +15,6 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         if evidence.nature(&command.key) != Some(Nature::Counter) || evidence.is_contested(&command.key) {
             continue;
         }
-        let again = evidence.reference.times_done(command).saturating_sub(1);
-        *unknown.entry(&command.key).or_default() += again as i64;
         match answer {
             Told::Outcomes(_) if evidence.may_be_lost(command) => {
                 *unknown.entry(&command.key).or_default() += 1;

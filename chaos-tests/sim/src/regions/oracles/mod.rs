@@ -41,7 +41,7 @@ use super::{
 };
 use crate::{exemptions, oracles::Findings, plan::Losses};
 use sojourn_cluster::shards::staleness::STALE_MAX;
-use sojourn_core::{Command, Key, Op, Outcome, RegionId, State, minted_ids};
+use sojourn_core::{Command, Key, NamespaceId, Op, Outcome, RegionId, State, minted_ids};
 use std::{collections::BTreeMap, time::Duration};
 
 /// How old a copy may be that answers. Clocks of nodes drift while it ages.
@@ -150,7 +150,7 @@ impl Evidence<'_> {
             && arrivals.all(|arrived| call.invoked.at < *arrived)
     }
 
-    /// Whether a read may have been answered from the data of a primary that was failed over by force and did not know
+    /// Whether a read may have been answered from the data of a primary that was failed over by force, or kept serving, and did not know
     /// it yet: see "Split brain" in `docs/guarantees.md`. That ends once the reading region has logged the failover.
     fn is_split_brain(&self, call: &Call, key: &Key) -> bool {
         let (reference, here) = (&self.reference, self.regions.all[call.region].seat.region);
@@ -166,11 +166,16 @@ impl Evidence<'_> {
         };
         let has_begun = |opening: &&Opening| call.ended.is_some_and(|ended| opening.at <= ended.at);
         let mut openings = reference.hands.openings.iter().filter(has_begun).filter(concerns_key);
-        self.regions.plan.losses() == Losses::Person
-            && openings.any(|opening| {
-                let mut given_up = opening.former.difference(&opening.answered);
-                is_unaware(here, opening) && given_up.any(|region| is_unaware(*region, opening))
-            })
+        let needs_no_lease = |region: &&RegionId| {
+            let since = call.invoked.at.saturating_sub(consistency::KEY_LEASE);
+            let is_geo = self.regions.plan.waits_for_others() && key.namespace() == NamespaceId(0);
+            self.regions.plan.losses() == Losses::Person
+                || !is_geo && call.ended.is_some_and(|ended| self.was_isolated(**region, since, ended.at))
+        };
+        openings.any(|opening| {
+            let mut given_up = opening.former.difference(&opening.answered).filter(needs_no_lease);
+            is_unaware(here, opening) && given_up.any(|region| is_unaware(*region, opening))
+        })
     }
 
     /// Whether a revocation that covers the session had been asked for when the read was answered.

@@ -4,6 +4,7 @@ import { drainRegion, failBack, failOver, undrainRegion } from "./actions.js";
 import { h } from "./dom.js";
 import { count, latency, many, named, rate, span } from "./format.js";
 import { isUnreachable, regionStatus, worstFirst } from "./health.js";
+import { incidents } from "./incidents.js";
 import { COLUMNS, LAND, ROWS, place } from "./land.js";
 import { Table } from "./table.js";
 
@@ -130,6 +131,7 @@ export function world(picture, redraw) {
     picture.world.conflicts > 0 && h("p", { class: "soft" },
       `The conflict log has ${many(picture.world.conflicts, "entry", "entries")} for sessions written in two regions independently. See both values with `,
       h("code", null, "sojourn region conflicts"), "."),
+    incidents(picture.world.history ?? []),
     Object.keys(picture.places).length > 0 && h("div", { key: "map", class: "map" },
       h("svg", { viewBox: `0 0 ${COLUMNS} ${ROWS}`, "aria-hidden": "true" }, h("path", { d: DOTS })),
       h("ul", { "aria-label": "Map" }, rows.map((region) => mark(region, picture)))),

@@ -8,7 +8,7 @@ use super::{contents::has_contents, envelope::EnvelopeError, forms::Forms};
 use crate::drafting::Draft;
 use sojourn_core::{
     Body, Command, Fields, Key, Kind, Op, Outcome, Projection, Record, RegionId, Request, Rules, Stamp, Version, View,
-    answer_room::AnswerRoom,
+    answer_room::AnswerRoom, watch::is_of_missing,
 };
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -74,12 +74,17 @@ impl Plan {
                 view => draft.put(key, view),
             }
         }
+        let has_changed = |(key, version): &(Key, Option<Version>)| {
+            plan.seen.binary_search(&(key.clone(), version.filter(|_| !is_of_missing(*version)))).is_err()
+        };
         let steps = match &command.op {
-            Op::Exec { watched, .. } if watched.iter().any(|one| plan.seen.binary_search(one).is_err()) => {
+            Op::Exec { watched, .. } if watched.iter().any(has_changed) => {
                 plan.answers.push(Answered { drafted: Outcome::Nothing, step: None, is_computed: true });
                 return Ok(plan);
             }
-            Op::Exec { steps, .. } => {
+            Op::Exec { steps, watched } => {
+                // Only the shard has their tombstones.
+                plan.seen.extend(watched.iter().filter(|(_, version)| is_of_missing(*version)).cloned());
                 plan.is_exec = true;
                 steps.clone()
             }

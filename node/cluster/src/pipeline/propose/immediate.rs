@@ -30,7 +30,8 @@ impl ShardLeader {
     ) -> Writing {
         let Ok(view) = LeaderView::new(router, held) else { return ready(Err(WriteError::NotLeader)).boxed() };
         let commands = batch.commands();
-        let is_settled = held.group.machine().vouches(&router.leases)
+        let is_settled = (held.group.machine().vouches(&router.leases)
+            || batch.keys().iter().all(|key| router.leases.is_waived(key)))
             && !router.is_too_early(held, &batch)
             && check(router, held, &batch).is_ok();
         let chosen = if is_settled { choose(&view, &commands) } else { vec![false; commands.len()] };

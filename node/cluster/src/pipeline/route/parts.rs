@@ -164,6 +164,15 @@ impl Request for Command {
         let outcomes = match router.write_named(shard, ForwardScope::Immediate, all, age).await {
             // The parts wait for the region to reconnect.
             Err(error) if error.may_be_partition() && router.host.connectivity().is_cut_off() => Vec::new(),
+            Err(error)
+                if error.may_be_partition()
+                    && router.host.router.get().is_some_and(|it| it.has_receipts() && it.is_handing_over()) =>
+            {
+                Vec::new()
+            }
+            Err(Unavailable::NotActing { .. }) if router.host.router.get().is_some_and(|it| it.has_receipts()) => {
+                Vec::new()
+            }
             // The same primary recognises their request ids.
             Err(Unavailable::NotActing { .. } | Unavailable::NotCopied { .. })
                 if router.is_stable_since(before.as_deref()) =>
@@ -176,7 +185,8 @@ impl Request for Command {
     }
 
     async fn send(Target { router, shard, age }: Target<'_>, part: &[Self]) -> Results<Outcome> {
-        router.write_part((shard, ForwardScope::World), part, age).await
+        let results = router.write_part((shard, ForwardScope::World), part, age).await;
+        results.into_iter().map(|result| result.map_err(Unavailable::of_part)).collect()
     }
 }
 

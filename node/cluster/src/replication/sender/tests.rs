@@ -84,6 +84,7 @@ fn sending(world: &World, shard: ShardId, slots: SlotSet, bounds: FeedBounds) ->
         sent_bytes: 0,
         packer: Packer::new().expect("memory"),
         due: None,
+        receipts: SentReceipts::default(),
     }
 }
 

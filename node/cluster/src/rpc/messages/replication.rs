@@ -1,8 +1,13 @@
 //! The messages of replication between regions.
 
 use sojourn_core::{
-    Key, NamespaceId, NodeId, Record, RegionId, ShardId, Slot, SlotSet, SlotTable, Stamp, change_feed::FeedCursor,
-    change_stream::Span, digest::SlotDigest, duties::ShardReport, session::Edit, state::HomeEpochs,
+    Key, NamespaceId, NodeId, Record, RegionId, ShardId, Slot, SlotSet, SlotTable, Stamp,
+    change_feed::FeedCursor,
+    change_stream::Span,
+    digest::SlotDigest,
+    duties::ShardReport,
+    session::Edit,
+    state::{HomeEpochs, Receipt},
 };
 use sojourn_proto::{wire_enum, wire_struct};
 use std::collections::{BTreeMap, BTreeSet};
@@ -98,6 +103,8 @@ pub struct Batch {
     pub old_stores: BTreeSet<NamespaceId>,
     /// Slots that the source shard has released or taken over: see [`sojourn_core::change_stream::Piece::Changes`].
     pub turned: SlotSet,
+    /// The results that travel with these records.
+    pub receipts: Vec<Receipt>,
 }
 
 /// Logouts that overtake the backlog of a stream.
@@ -109,6 +116,8 @@ pub struct Expedite {
     pub acts: HomeEpochs,
     /// For each logout, the index of its entry, and the records of its command as of that entry or later.
     pub logouts: Vec<(u64, Vec<(Key, Record)>)>,
+    /// The results that travel with these records.
+    pub receipts: Vec<Receipt>,
 }
 
 /// Asks for a page of a full copy.
@@ -143,6 +152,8 @@ pub enum CopyReply {
         elsewhere: Vec<Key>,
         /// See [`CopyPage::held`](sojourn_core::change_stream::CopyPage::held).
         held: BTreeMap<RegionId, Stamp>,
+        /// The results that travel with these records.
+        receipts: Vec<Receipt>,
     },
     /// The feed no longer reaches back to `begin`, or the shard's slots have changed: start a new copy.
     BeginAnew,
@@ -179,6 +190,8 @@ pub enum CatchUpReply {
         records: Vec<(Key, Record)>,
         /// See [`Span::until`].
         until: Option<Key>,
+        /// The results that travel with these records.
+        receipts: Vec<Receipt>,
     },
     /// The page, with some sessions abridged.
     Abridged {
@@ -188,6 +201,8 @@ pub enum CatchUpReply {
         edits: BTreeMap<Key, Edit>,
         /// See [`Span::until`].
         until: Option<Key>,
+        /// The results that travel with these records.
+        receipts: Vec<Receipt>,
     },
     /// The shard has not promised the epoch yet, has another rule of residency, or does not serve all of the slots.
     NotYet,
@@ -196,7 +211,7 @@ pub enum CatchUpReply {
 }
 
 wire_struct!(CatchUpRequest { shard, home, epoch, since, span, @11 residency, @12 may_abridge });
-wire_enum!(CatchUpReply { 0 => Page { records, until }, 1 => NotYet, 2 => NotLeader, @12 3 => Abridged { records, edits, until } });
+wire_enum!(CatchUpReply { 0 => Page { records, until, @14 receipts }, 1 => NotYet, 2 => NotLeader, @12 3 => Abridged { records, edits, until, @14 receipts } });
 
 /// Asks for digests of the sessions that a shard orders, to compare them with replicas.
 #[derive(Clone, Debug, PartialEq)]
@@ -232,11 +247,11 @@ wire_struct!(DigestRequest { shard, slots });
 wire_struct!(Digests { index, homes, slots });
 wire_struct!(Follow { stream, shard, slots, cursor, cursor_slots, window_bytes, @11 residency, @12 whole });
 wire_enum!(FollowReply { 0 => Streaming, 1 => CopyFirst { begin, slots }, 2 => NotLeader { leader }, 3 => Bounded { slots } });
-wire_struct!(Expedite { stream, acts, logouts });
+wire_struct!(Expedite { stream, acts, logouts, receipts });
 wire_struct!(Tick { stream, taken_bytes, logged_index, ping_ms });
-wire_struct!(Batch { after, next, as_of, echo_ms, end_index, is_awaited, acts, records, @12 edits, @12 old_stores, turned });
+wire_struct!(Batch { after, next, as_of, echo_ms, end_index, is_awaited, acts, records, @12 edits, @12 old_stores, turned, @14 receipts });
 wire_struct!(CopyRequest { shard, begin, span, @11 residency });
-wire_enum!(CopyReply { 0 => Page { as_of, slots, until, homes, records, elsewhere, held }, 1 => BeginAnew, 2 => NotLeader });
+wire_enum!(CopyReply { 0 => Page { as_of, slots, until, homes, records, elsewhere, held, @14 receipts }, 1 => BeginAnew, 2 => NotLeader });
 
 #[cfg(test)]
 mod tests {

@@ -1,4 +1,4 @@
-//! Decides whether a write that got no answer may be sent again.
+//! Decides whether a write that got no answer may be sent again, in a cluster that has not finalized format 14.
 //!
 //! The same primary recognises its request id. A successor does not, so the write is repeated there only if none of its keys has a
 //! later version than before it was sent: then it is not among the writes that the successor has inherited. If this

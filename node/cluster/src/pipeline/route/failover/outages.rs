@@ -37,6 +37,8 @@ pub(super) struct Outages<'a> {
     pub world: Arc<ControlState>,
     pub health: &'a Health,
     pub room: &'a WaitingRoom,
+    /// Whether this region serves without a lease. No failover will bring it the sessions of the others then.
+    pub is_isolated: bool,
 }
 
 impl Outages<'_> {
@@ -58,6 +60,14 @@ impl Outages<'_> {
         let regions = || self.world.members().map(|region| region.id);
         let affected = regions().find(|region| self.affect(*region, true));
         affected.or_else(|| regions().find(|region| self.fell_silent_within(KEY_LEASES, *region)))
+    }
+
+    /// Whether all regions answer that are primaries, or are handing over.
+    pub fn all_answer(&self) -> bool {
+        let involved =
+            |home: &Region| home.handover().map_or_else(|| home.holders(), |handover| handover.holders.clone());
+        let mut regions = self.world.regions.values().flat_map(involved);
+        regions.all(|region| region == self.here || self.health.region(region) == RegionHealth::Up)
     }
 
     /// Whether it is too early for any lookup to go on without a silent primary.
@@ -117,7 +127,8 @@ impl Outages<'_> {
 
     /// `None` unless it is another region, which would be failed over without an operator.
     fn health_if_replaceable(&self, region: RegionId) -> Option<RegionHealth> {
-        let is_replaceable = region != self.here && self.world.has_grantors() && self.world.is_automatic(region);
+        let is_replaceable =
+            region != self.here && !self.is_isolated && self.world.has_grantors() && self.world.is_automatic(region);
         is_replaceable.then(|| self.health.region(region))
     }
 }

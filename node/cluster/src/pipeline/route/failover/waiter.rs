@@ -11,7 +11,7 @@ use sojourn_core::{
     Key, Record, RegionId, ShardId,
     lease::Connectivity,
     request_routing::retry::{Cause, Client, Decision, Exposure, Sharing, Situation},
-    timing::{OUTDATED, RECONNECT},
+    timing::{HICCUP, OUTDATED, RECONNECT},
 };
 use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::{
@@ -42,7 +42,22 @@ pub(super) struct Waiter<'a> {
 impl<'a> Waiter<'a> {
     /// `None` if the request does not wait for failovers.
     pub fn new(route: &'a ShardRouter, shard: ShardId, keys: Vec<&'a Key>, age: &'a RequestAge) -> Option<Self> {
-        let (connection, health) = (FailoverWait::current()?, &route.host.region_client().ok()?.directory.health);
+        Self::of_connection(route, (shard, keys), age, FailoverWait::current()?)
+    }
+
+    /// For [`Self::recover_in_handover`]. `None` if writes must not be repeated at another primary.
+    pub fn of_handover(route: &'a ShardRouter, shard: ShardId, age: &'a RequestAge) -> Option<Self> {
+        route.host.router.get().filter(|router| router.has_receipts())?;
+        Self::of_connection(route, (shard, Vec::new()), age, FailoverWait::default())
+    }
+
+    fn of_connection(
+        route: &'a ShardRouter,
+        (shard, keys): (ShardId, Vec<&'a Key>),
+        age: &'a RequestAge,
+        connection: FailoverWait,
+    ) -> Option<Self> {
+        let health = &route.host.region_client().ok()?.directory.health;
         let (is_overdue, (is_write, has_met_outage, deadline, place, failing)) =
             (connection.is_overdue(), Default::default());
         Some(Self {
@@ -118,7 +133,11 @@ impl<'a> Waiter<'a> {
     pub async fn recover_from(&mut self, error: Unavailable) -> Result<(), Unavailable> {
         let failed = Instant::now();
         while let Some(outages) = self.outages() {
-            let cause = outages.cause_of(&error, self.has_met_outage);
+            let cause = match outages.cause_of(&error, self.has_met_outage) {
+                Cause::Lasting | Cause::Transient if self.is_handing_over() => Cause::Outage,
+                Cause::Lasting if self.may_be_unheard_handover(&error) => Cause::Transient,
+                cause => cause,
+            };
             self.failing = self.failing.filter(|(earlier, _)| *earlier == cause).or(Some((cause, Instant::now())));
             let situation = self.situation(&outages, failed.elapsed());
             match if self.is_hopeless() { Decision::Fail } else { situation.decide(cause) } {
@@ -150,6 +169,28 @@ impl<'a> Waiter<'a> {
             sleep(CHECK_EVERY).await;
         }
         Err(error)
+    }
+
+    /// As [`Self::recover_from`], if a planned handover is the cause.
+    pub async fn recover_in_handover(&mut self, error: Unavailable) -> Result<(), Unavailable> {
+        if self.is_handing_over() || self.may_be_unheard_handover(&error) {
+            self.recover_from(error).await
+        } else {
+            Err(error)
+        }
+    }
+
+    /// Whether a planned handover is making progress. One that has lost a region is an outage.
+    fn is_handing_over(&self) -> bool {
+        self.route.host.router.get().is_some_and(|router| router.is_handing_over())
+            && self.outages().is_some_and(|outages| outages.all_answer())
+    }
+
+    /// The primary may hear of a handover before this node does.
+    fn may_be_unheard_handover(&self, error: &Unavailable) -> bool {
+        let is_recent = self.failing.is_none_or(|(_, since)| since.elapsed() < HICCUP);
+        let is_calm = |outages: Outages<'_>| outages.all_answer() && outages.any().is_none();
+        matches!(error, Unavailable::NotActing { .. }) && is_recent && self.outages().is_some_and(is_calm)
     }
 
     /// Waits while the keys are known to have no usable primary.
@@ -187,7 +228,13 @@ impl<'a> Waiter<'a> {
 
     fn outages(&self) -> Option<Outages<'a>> {
         let ShardRouter { host, waiting, .. } = self.route;
-        Some(Outages { here: host.here(), world: host.world()?, health: self.health, room: waiting })
+        Some(Outages {
+            here: host.here(),
+            world: host.world()?,
+            health: self.health,
+            room: waiting,
+            is_isolated: host.leases.has_waiver(),
+        })
     }
 
     fn situation(&self, outages: &Outages<'_>, idle_for: Duration) -> Situation {
@@ -201,7 +248,11 @@ impl<'a> Waiter<'a> {
                 Some(_) => Exposure::Possible,
                 None => Exposure::None,
             },
-            sharing: if outages.world.is_failing_back() { Sharing::Alone } else { self.connection.sharing() },
+            sharing: if outages.world.is_failing_back() || self.is_handing_over() {
+                Sharing::Alone
+            } else {
+                self.connection.sharing()
+            },
             client: match self.connection.has_disconnected() {
                 true => Client::Gone,
                 false if self.is_overdue => Client::Overdue,

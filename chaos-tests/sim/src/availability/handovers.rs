@@ -1,0 +1,143 @@
+//! What a failover must keep: each write once, whole transactions, and with the policy for it, service in isolation.
+
+use super::{
+    scenario::{Node, seconds},
+    scripted::play_script,
+    short_outages::{User, cut_off, is_failed_over, nobody_is_harmed},
+    *,
+};
+use futures::future::join_all;
+use sojourn_cluster::backend::Backend;
+use sojourn_core::{
+    Command, Key, NamespaceId, Op, Outcome, RegionId, Request,
+    control::{Cause, ControlCommand},
+};
+
+async fn propose(run: &Run, command: ControlCommand) {
+    run.cluster.running(run.scenario.victim).expect("running").propose(command).await.expect("agreed");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_planned_failover_and_its_failback_apply_each_write_once() {
+    play_script(
+        Fault::None,
+        |scenario| scenario.is_rehoming = false,
+        async |run| {
+            let (region, has_ended) = (RegionId(run.scenario.victim.region as u16), std::cell::Cell::new(false));
+            User::new(run).send("MSET plain 0 scripted 0").await;
+            sleep(seconds(1)).await;
+            let over_resp = async |(from, command): (usize, &str)| {
+                let (user, mut counts) = (User::at(run, from), Vec::new());
+                while !has_ended.get() {
+                    counts.push(user.send(command).await.parse::<i64>().expect("a number"));
+                    sleep(Duration::from_millis(60)).await;
+                }
+                counts
+            };
+            // As a gRPC call does, with an id of its own and outside any connection.
+            let with_ids = async |from: usize| {
+                let (running, mut counts) =
+                    (run.cluster.running(Node { region: from, machine: 0 }).expect("running"), Vec::new());
+                for sequence in (1..).take_while(|_| !has_ended.get()) {
+                    let command =
+                        Command::internal(Key::new(NamespaceId(0), b"plain").expect("an id"), Op::Increment { by: 1 });
+                    let request = Request { origin: 1 + from as u64, sequence, settled: sequence };
+                    match running.node.store.write(vec![Command { request, ..command }]).await[..] {
+                        [Ok(Outcome::Count(count))] => counts.push(count),
+                        ref other => panic!("in region {from} at {:?}: {other:?}", run.now()),
+                    }
+                    sleep(Duration::from_millis(60)).await;
+                }
+                counts
+            };
+            let operate = async {
+                sleep(seconds(1)).await;
+                let running = run.cluster.running(run.scenario.victim).expect("running");
+                propose(
+                    run,
+                    ControlCommand::Fence {
+                        region,
+                        cause: Cause::Operator { force: false },
+                        at: running.node.store.now_ms(),
+                    },
+                )
+                .await;
+                sleep(seconds(8)).await;
+                running.fail_back(region, false).await.expect("reconciled");
+                sleep(seconds(5)).await;
+                assert!(!is_failed_over(run));
+                has_ended.set(true);
+            };
+            let all = |command| join_all((0..3).map(|from| over_resp((from, command))).collect::<Vec<_>>());
+            let script = "EVAL return(redis.call('incr',KEYS[1])) 1 scripted";
+            let (plain, named, scripted, ()) =
+                futures::join!(all("INCR plain"), join_all((0..3).map(with_ids)), all(script), operate);
+            for mut counts in [[plain, named].concat().concat(), scripted.concat()] {
+                counts.sort_unstable();
+                assert_eq!(counts, Vec::from_iter(1..=counts.len() as i64));
+            }
+        },
+    )
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn transactions_are_reconciled_whole_and_a_rewrite_as_a_save() {
+    cut_off(seconds(9), async |run| {
+        let (home, abroad, cut) = (User::new(run), User::at(run, run.scenario.healthy_region()), run.scenario.fault_at);
+        home.send_all("MSET {a}from 9 {a}to 0 {b}from 9 {b}to 0;HSET cart items 1").await;
+        run.until(cut + Duration::from_millis(300)).await;
+        home.send_all("MULTI;DECR {a}from;INCR {a}to;EXEC").await;
+        home.send_all("MULTI;DECR {b}from;INCR {b}to;EXEC;MULTI;DEL cart;HSET cart items 2;EXEC").await;
+        run.until(cut + seconds(7)).await;
+        abroad.send_all("DECRBY {a}from 4;HSET cart items 3").await;
+        run.until(cut + seconds(13)).await;
+        for user in [home, abroad] {
+            assert_eq!(user.send("MGET {a}from {a}to {b}from {b}to").await, "5081");
+            assert_eq!(user.send("HGET cart items").await, "3");
+        }
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn watch_notices_that_a_key_was_created_and_deleted() {
+    play_script(
+        Fault::None,
+        |_| {},
+        async |run| {
+            let (user, other) = (User::new(run), User::at(run, run.scenario.healthy_region()));
+            for (key, write) in [("a", "SET a 1"), ("b", "EVAL return(redis.call('set',KEYS[1],1)) 1 b")] {
+                for (meanwhile, value) in [("SETNX $ 0;DEL $", ""), ("SETNX $ 0;DEL $", ""), ("GET $", "1")] {
+                    user.send(&format!("WATCH {key}")).await;
+                    other.send_all(&meanwhile.replace('$', key)).await;
+                    user.send_all(&format!("MULTI;{write};EXEC")).await;
+                    assert_eq!(user.send(&format!("GET {key}")).await, value, "{write} after {meanwhile}");
+                }
+            }
+        },
+    )
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_region_that_keeps_serving_harms_nobody_and_all_logouts_hold_afterwards() {
+    cut_off(seconds(14), async |run| {
+        propose(run, ControlCommand::SetIsolation { keeps_serving: true }).await;
+        let log_out = async {
+            let (home, abroad) = (User::new(run), User::at(run, run.scenario.healthy_region()));
+            home.send("MSET here user there user").await;
+            run.until(run.scenario.fault_at + seconds(8)).await;
+            abroad.send_all("DEL there;SET here saved").await;
+            home.send_all("DEL here;SET there saved").await;
+            assert!(run.now() < run.scenario.fault_at + seconds(10), "nothing waits for the link");
+            run.until(run.scenario.fault_at + seconds(19)).await;
+            for user in [home, abroad] {
+                assert_eq!(user.send("EXISTS here there old48").await, "0");
+            }
+        };
+        futures::join!(nobody_is_harmed(run), log_out);
+        assert!(is_failed_over(run));
+    })
+    .await;
+}
