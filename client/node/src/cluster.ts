@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { Admission } from "./admission.js";
-import { closed, isTransient, SojournError, timedOut } from "./errors.js";
+import { closed, isOverloaded, isTransient, SojournError, timedOut } from "./errors.js";
 import { Node } from "./node.js";
 import type { Settings } from "./options.js";
 
@@ -36,9 +36,9 @@ export class Cluster {
   async send<Reply>(command: string[], deadline = this.deadline(), onRetry?: () => void): Promise<Reply> {
     let failure: SojournError | undefined;
     let suspect: Node | undefined;
-    let isSlow = false;
+    let stalls = 0;
     for (let attempt = 0; performance.now() < deadline; attempt++) {
-      const permit = await this.#admission.acquire(isSlow, deadline);
+      const permit = await this.#admission.acquire(stalls, deadline);
       let node: Node | undefined;
       try {
         node = this.#choose(suspect);
@@ -59,10 +59,13 @@ export class Cluster {
       } finally {
         this.#admission.release(permit);
       }
-      if (node) onRetry?.();
-      if (failure.code !== "PREEMPTED") suspect = node;
-      isSlow ||= failure.code !== "CONNECTION";
-      const backoffMs = Math.min((failure.code === "CLUSTERDOWN" ? 500 : 10) * 2 ** attempt, BACKOFF_MAX_MS) * (0.5 + Math.random() / 2);
+      if (!isOverloaded(failure)) {
+        if (node) onRetry?.();
+        if (failure.code !== "PREEMPTED") suspect = node;
+        if (failure.code !== "CONNECTION") stalls++;
+      }
+      const firstBackoffMs = failure.code === "CLUSTERDOWN" ? 500 : isOverloaded(failure) ? 100 : 10;
+      const backoffMs = Math.min(firstBackoffMs * 2 ** attempt, BACKOFF_MAX_MS) * (0.5 + Math.random() / 2);
       await sleep(Math.max(Math.min(backoffMs, deadline - performance.now()), 0));
     }
     throw timedOut(failure);

@@ -26,6 +26,11 @@ export function isRateLimited(error: SojournError): boolean {
   return error.message.startsWith("ERR rate limit exceeded");
 }
 
+/** Whether a healthy node has shed the command without executing it. */
+export function isOverloaded(error: SojournError): boolean {
+  return error.message.startsWith("TRYAGAIN overloaded");
+}
+
 /** Whether a command needs a later server, a finalized upgrade or a finished migration. */
 export function isUnsupported(error: unknown): boolean {
   return error instanceof SojournError && /^ERR (unknown command|this request needs)/.test(error.message);

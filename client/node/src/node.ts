@@ -1,5 +1,5 @@
 import { Connection } from "./connection.js";
-import { closed, isRateLimited, isTransient, SojournError } from "./errors.js";
+import { closed, isOverloaded, isRateLimited, isTransient, SojournError } from "./errors.js";
 import type { Endpoint } from "./options.js";
 
 const HEARTBEAT_MS = 250;
@@ -60,8 +60,8 @@ export class Node {
   async #check(): Promise<void> {
     const failure = await this.#ping().then(
       () => undefined,
-      // Heartbeats count towards the user's rate limit, and a node that enforces it is up.
-      (error: SojournError) => (isRateLimited(error) ? undefined : error),
+      // Heartbeats count towards the user's rate limit, and a node that enforces it or sheds load is up.
+      (error: SojournError) => (isRateLimited(error) || isOverloaded(error) ? undefined : error),
     );
     if (this.#isClosed) return;
     const changed = failure ? !this.failure : !this.isUp;

@@ -19,6 +19,7 @@ export async function startProxy(t, url) {
       trap.resolve({
         /** Lets the node run the command, even if the client has gone. The reply is lost. */
         deliver: () => (node.write(request), once(node, "data")),
+        refuse: (error) => ((isHeld = false), client.write(`-${error}\r\n`)),
         disconnect: () => client.destroy(),
       });
       trap = undefined;

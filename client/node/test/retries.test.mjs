@@ -176,6 +176,30 @@ test("stalled commands cannot take all connections", async (t) => {
   await Promise.all(stalled);
 });
 
+test("a preempted command does not wait for stalled retries", async (t) => {
+  const { proxy, store, other } = await instances(t, { maxConnections: 2, nodeTimeoutMs: 30_000 });
+  const id = await create(other, { a: 0 });
+  const stalled = store.touch(id, {});
+  (await proxy.hold("EXPIRE")).refuse("CLUSTERDOWN region eu is failing over");
+  const retry = await proxy.hold("EXPIRE");
+  const preempted = read(store, id);
+  await proxy.hold("GET");
+  await read(store, id);
+  assert.deepEqual(await Promise.race([preempted, stalled]), { a: 0 });
+  retry.disconnect();
+  await stalled;
+});
+
+test("a node that sheds load is not down, and its commands are retried", async (t) => {
+  const { proxy, store, other } = await instances(t);
+  const id = await create(other, { a: 0 });
+  const failures = [];
+  store.on("nodeDown", (_, error) => failures.push(error.message));
+  const reading = read(store, id);
+  for (const name of ["GET", "PING", "PING"]) (await proxy.hold(name)).refuse("TRYAGAIN overloaded: command not executed; retry with backoff");
+  assert.deepEqual([await reading, failures], [{ a: 0 }, []]);
+});
+
 test("unfinished operations are bounded in number and time", async (t) => {
   const { id, store, saving, held } = await heldSave(t, { maxPending: 1 });
   await assert.rejects(store.get(id), { code: "OVERLOADED", status: 503 });
