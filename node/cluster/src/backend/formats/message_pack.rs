@@ -12,6 +12,11 @@ enum Token<'a> {
     Other,
 }
 
+pub(super) fn is_one_value(value: &[u8]) -> bool {
+    let input = &mut Input(value);
+    skip(input, 1).is_some() && input.0.is_empty()
+}
+
 pub(super) fn find(value: &[u8], path: &str) -> Option<Found> {
     let input = &mut Input(value);
     for step in path.split('.') {

@@ -51,6 +51,7 @@ impl<'a> Document<'a> {
         let value = if format == FieldsFormat::Auto { php::string_in(value).unwrap_or(value) } else { value };
         match (format, value) {
             (FieldsFormat::Opaque, _) => None,
+            (FieldsFormat::Auto, _) if is_disguised_php(value) => Some(Self::Php(value)),
             _ if matches!(value.trim_ascii_start(), [b'{' | b'[', ..]) => Some(Self::Json(value)),
             (FieldsFormat::Json, _) => None,
             (_, [0x80, 2..=5, ..]) => pickle::Pickle::read(value).map(Self::Pickle),
@@ -66,6 +67,15 @@ impl<'a> Document<'a> {
             Self::MessagePack(value) => message_pack::find(value, path),
             Self::Php(value) => php::find(value, path),
         }
+    }
+}
+
+/// Whether a value is a PHP session whose first name starts like another format. A string within that format must not pass for one.
+fn is_disguised_php(value: &[u8]) -> bool {
+    match value.trim_ascii_start() {
+        [b'{' | b'[', ..] => php::is_session(value) && super::json::read(value).is_none(),
+        [0x80..=0x8f | 0xde | 0xdf, ..] => php::is_session(value) && !message_pack::is_one_value(value),
+        _ => false,
     }
 }
 

@@ -18,9 +18,23 @@ pub(super) fn string_in(value: &[u8]) -> Option<&[u8]> {
     counted(input, b"\"", b"\";").filter(|_| input.0.is_empty())
 }
 
+/// Whether all of a value is session variables.
+pub(super) fn is_session(value: &[u8]) -> bool {
+    // No name contains the separator.
+    matches!(value.last(), Some(b';' | b'}'))
+        && value.contains(&b'|')
+        && enter_variable(&mut Input(value), "|").is_some()
+}
+
+fn is_one_value(value: &[u8]) -> bool {
+    let input = &mut Input(value);
+    skip(input).is_some() && input.0.is_empty()
+}
+
 pub(super) fn find(value: &[u8], path: &str) -> Option<Found> {
     let (input, mut steps) = (&mut Input(value), path.split('.'));
-    let is_serialized = matches!(token(&mut Input(value)), Some(Token::Open));
+    let is_serialized =
+        matches!(token(&mut Input(value)), Some(Token::Open)) && (!is_session(value) || is_one_value(value));
     if !is_serialized && !enter_variable(input, steps.next()?)? {
         return Some(Found::Nothing);
     }

@@ -62,3 +62,11 @@ fn a_write_to_a_hash_changes_the_user_only_by_its_field() {
         assert_eq!(changes.and_then(|(user, _)| user).as_deref(), user.map(str::as_bytes));
     }
 }
+
+#[test]
+fn the_first_name_of_a_php_session_does_not_change_its_format() {
+    for name in [&b"{id}"[..], b" [", b"{\"user\":8}", b"a:0:{}", b"\xde\x80", b"\x80\x04"] {
+        assert_eq!(at(&[name, b"|N;user|i:7;"].concat(), "user"), Some(Found::display(7)), "{name:?}");
+    }
+    assert_eq!(at(b"\x82\xa4user\x07\xa1q\xac|N;user|i:8;", "user"), Some(Found::display(7)));
+}
