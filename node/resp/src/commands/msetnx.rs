@@ -58,10 +58,11 @@ fn tell(reply: &mut Reply, results: &mut Results<'_, Outcome>) -> Result<(), Err
 
 fn check(outcomes: &[Outcome]) -> Result<(), Error> {
     let refusal = outcomes.iter().find_map(|outcome| match outcome {
-        Outcome::Refused(refusal) => Some(refusal.clone()),
+        Outcome::Refused(refusal) => Some(refusal.clone().into()),
+        Outcome::Nothing => Some(strings::DROPPED),
         _ => None,
     });
-    refusal.map_or(Ok(()), |refusal| Err(refusal.into()))
+    refusal.map_or(Ok(()), Err)
 }
 
 async fn set_apart(writer: Writer, shards: Vec<Steps>) -> Result<Finish, Error> {

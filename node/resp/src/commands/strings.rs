@@ -250,6 +250,11 @@ fn tell_string_or_null(reply: &mut Reply, view: Option<Box<View>>) {
     reply.bulk_or_null(value);
 }
 
+/// Unlike `SET`, `MSET` and `MSETNX` have no reply for a late save that was dropped.
+pub const DROPPED: Error = Error::new(
+    "ERR a key was not set, because its session was ended; other keys may have been set. Log in under a new id",
+);
+
 /// The keys of `MSET` and `MSETNX`, each with its write.
 ///
 /// # Errors
@@ -267,7 +272,9 @@ fn mset(call: &mut Call<'_>) -> Planned {
     let commands: Result<Vec<Command>, Error> = pairs.map(|(key, op)| call.command(key, op)).collect();
     Ok(Plan::writes(commands?, |reply, results| {
         while !results.is_empty() {
-            results.outcome()?;
+            if matches!(results.outcome()?, Outcome::Nothing) {
+                return Err(DROPPED);
+            }
         }
         reply.ok();
         Ok(())
