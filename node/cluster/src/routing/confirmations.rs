@@ -64,7 +64,7 @@ impl LeaderView<'_> {
             expects |= self.record(key).is_some_and(|record| {
                 (replaced_by(op) == Some(key) && record.is_live(self.now)
                     || may_log_out(op, &command.rules, &record, self.now))
-                    && !self.router.logouts(self.held, self.now).is_lock(self.router.here, key, &record)
+                    && !self.router.logouts(self.held, self.now).is_lock(self.router.here, (key, op), &record)
                     && self.successors(key, &record).is_some()
             });
         });

@@ -1,11 +1,12 @@
 //! Decides by their effect which writes are logouts, and so must survive the loss of their region: those that end a session or its id,
-//! or shorten its life. Locks are exempt: keys whose timeout has been short since their creation.
+//! shorten its life, take its user away or name one. Locks are exempt: keys whose timeout has been short since their creation.
 
 use crate::{
     Key, Life, Op, Record, RegionId, Rules, Stamp,
     command::MoveStep,
     expiry::Times,
     key_leases::{KEYS_MAX, Tenure},
+    logins::{Mark, user_of},
     policy::EXACT_LIFETIME_MS_MAX,
 };
 use std::collections::BTreeMap;
@@ -25,7 +26,7 @@ pub enum Confirmation {
     LastChange,
 }
 
-/// What a shard's leader knows about the sessions whose life was shortened. Their records may look like locks.
+/// What a shard's leader knows about the sessions whose life was shortened or whose user was changed. Their records do not show it.
 #[derive(Debug, Default)]
 pub struct Logouts {
     tenure: Option<Tenure>,
@@ -55,8 +56,11 @@ impl Logouts {
         self.ended.retain(|_, (_, until)| now < *until);
     }
 
-    /// Whether a record in region `here` is known to be a lock.
-    pub fn is_lock(&self, here: RegionId, key: &Key, record: &Record) -> bool {
+    /// Whether `op` is known to act on a lock in region `here`. `GETDEL` does not: it redeems one-time codes.
+    pub fn is_lock(&self, here: RegionId, (key, op): (&Key, &Op), record: &Record) -> bool {
+        if matches!(op, Op::GetDelete) {
+            return false;
+        }
         let is_as_created = record.life == Life::Live && record.written <= record.incarnation.stamp;
         let is_observed = record.incarnation.stamp > self.since && record.incarnation.region == here;
         record.is_brief() && (is_as_created || is_observed) && !self.shortened.contains_key(key)
@@ -71,13 +75,16 @@ impl Logouts {
         (before, after): (Option<&Record>, &Record),
         index: Option<u64>,
     ) -> Option<Confirmation> {
+        if matches!(op, Op::NameUser { .. }) && after.life == Life::Live {
+            return Some(index.map_or(Confirmation::LastChange, Confirmation::Entry));
+        }
         if before.is_none() && after.life == Life::Live {
             if let Some((key, logout)) = self.shortened.remove_entry(key) {
                 self.ended.entry(key).and_modify(|last| *last = logout.max(*last)).or_insert(logout);
             }
             return None;
         }
-        if self.is_lock(here, key, before.unwrap_or(after)) {
+        if self.is_lock(here, (key, op), before.unwrap_or(after)) {
             let may_end =
                 after.life != Life::Live || matches!(op, Op::Rename { .. } | Op::Copy { .. } | Op::CopyIn { .. });
             return self.ended.get(key).filter(|_| may_end).map(|(index, _)| Confirmation::Entry(*index));
@@ -100,11 +107,18 @@ impl Logouts {
         }
         let Record { idle_timeout_ms, idle_deadline, absolute_deadline, .. } = *after;
         let times = Times { idle_timeout_ms, idle_deadline, absolute_deadline };
-        if let Some(index) = index.filter(|_| shortens(before, &times, rules, after.written)) {
+        // Indexing corrects the user of a session without changing its contents.
+        let logs_out = loses_user(before, user_of(after.owner.as_deref())) && !matches!(op, Op::SetOwner { .. });
+        if let Some(index) = index.filter(|_| logs_out || shortens(before, &times, rules, after.written)) {
             self.shortened.insert(key.clone(), (index, forget_at));
             return Some(Confirmation::Entry(index));
         }
-        let may_repeat_inherited = before.is_brief() && before.written <= self.since && sets_deadline(op);
+        let was_logged_out = || {
+            let is_recent = after.written < before.written.saturating_add(EXACT_LIFETIME_MS_MAX);
+            is_recent && user_of(after.owner.as_deref()).is_none() && Mark::Login.on(after).is_some()
+        };
+        let may_repeat_inherited =
+            before.written <= self.since && (before.is_brief() && sets_deadline(op) || was_logged_out());
         earlier.or(may_repeat_inherited.then_some(Confirmation::LastChange))
     }
 
@@ -125,12 +139,22 @@ fn could_log_out(op: &Op) -> bool {
         || matches!(op, Op::Move { .. } | Op::Rename { .. } | Op::Login { .. })
 }
 
-/// Predicts whether `op` will end or shorten the session `record`. A wrong guess only costs time.
+/// Predicts whether `op` will be a logout for the session `record`. A wrong guess only costs time.
 pub fn may_log_out(op: &Op, rules: &Rules, record: &Record, now: Stamp) -> bool {
     match op {
         Op::Move { step } => matches!(step, MoveStep::Settle { .. }),
         _ if record.life != Life::Live => op.deletes(),
-        Op::Rename { .. } | Op::Login { .. } => true,
+        Op::Rename { .. } | Op::Login { .. } | Op::NameUser { .. } => true,
+        Op::Set { owner, .. } | Op::Put { owner: owner @ Some(_), .. } | Op::Patch { owner: owner @ Some(_), .. }
+            if loses_user(record, user_of(owner.as_deref())) && Mark::Named.on(record).is_none() =>
+        {
+            true
+        }
+        Op::HashSetOwned { user: Some(user), .. } | Op::HashRemoveOwned { user: Some(user), .. }
+            if loses_user(record, Some(user)) =>
+        {
+            true
+        }
         Op::Set { expiry, .. }
         | Op::SetExpiry { expiry, .. }
         | Op::GetExpire { expiry }
@@ -143,6 +167,10 @@ pub fn may_log_out(op: &Op, rules: &Rules, record: &Record, now: Stamp) -> bool 
         }
         _ => op.deletes() || may_empty(op, record.field_count()),
     }
+}
+
+fn loses_user(record: &Record, next_user: Option<&[u8]>) -> bool {
+    user_of(record.owner.as_deref()).is_some_and(|user| Some(user) != next_user)
 }
 
 fn sets_deadline(op: &Op) -> bool {
@@ -183,7 +211,7 @@ fn shortens(before: &Record, after: &Times, rules: &Rules, now: Stamp) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Command, Condition, Expiry, Fields, NamespaceId, State, command::ExpireCondition};
+    use crate::{Command, Condition, Expiry, Fields, NamespaceId, Owner, State, command::ExpireCondition};
 
     const HERE: RegionId = RegionId(0);
 
@@ -208,7 +236,8 @@ mod tests {
         let (mut state, mut logouts, key) = (State::new(HERE, 1), Logouts::default(), key("s"));
         logouts.observe(Tenure { term: 1, slots_changed: 0 }, 0);
         let apply = |(index, op): (u64, &Op)| {
-            let (now, command) = (index * pause_ms, Command::internal(key.clone(), op.clone()));
+            let (now, mut command) = (index * pause_ms, Command::internal(key.clone(), op.clone()));
+            (command.rules.logins.protects_logouts, command.rules.logins.records_logins) = (true, true);
             if index == ops.len() as u64 {
                 logouts.observe(Tenure { term, slots_changed: 0 }, now);
             }
@@ -256,6 +285,31 @@ mod tests {
             confirmations(10, 1, &[set(after(3_600)), Op::Destroy, set(after(20)), Op::Destroy]),
             [None, logout, None, logout]
         );
+    }
+
+    #[test]
+    fn a_one_time_code_is_redeemed_with_confirmation() {
+        assert_eq!(
+            confirmations(10, 1, &[set(after(30)), Op::GetDelete, Op::GetDelete]),
+            [None, Some(Confirmation::Entry(2)), Some(Confirmation::LastChange)]
+        );
+    }
+
+    #[test]
+    fn removing_replacing_or_naming_a_user_is_confirmed() {
+        let save = |user: &str| {
+            let owner = Some(Box::new(Owner { user: user.as_bytes().into(), ..Owner::default() }));
+            Op::Set { value: Box::default(), expiry: after(3_600), condition: Condition::Always, get: false, owner }
+        };
+        for (term, of_retry) in [(1, Confirmation::Entry(4)), (2, Confirmation::LastChange)] {
+            assert_eq!(
+                confirmations(10, term, &["", "ann", "ann", "", ""].map(save)),
+                [None, None, None, Some(Confirmation::Entry(4)), Some(of_retry)]
+            );
+        }
+        assert_eq!(confirmations(10, 1, &["ann", "bob"].map(save)), [None, Some(Confirmation::Entry(2))]);
+        let name = Op::NameUser { user: (*b"ann").into(), labels: Fields::new() };
+        assert_eq!(confirmations(10, 1, &[save(""), name, save("")]), [None, Some(Confirmation::Entry(2)), None]);
     }
 
     #[test]
