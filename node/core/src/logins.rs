@@ -42,10 +42,15 @@ pub enum Mark {
     Named,
     /// Until when it must stay anonymous, because a login under its id was ended.
     AnonymousUntil,
+    /// When the login expired that this anonymous session has replaced. A slow request may still save that login.
+    FormerExpired,
+    /// When the lifetime of that login began.
+    FormerCreated,
 }
 
 impl Mark {
-    pub(crate) const ALL: [Self; 4] = [Self::Created, Self::Login, Self::Named, Self::AnonymousUntil];
+    pub(crate) const ALL: [Self; 6] =
+        [Self::Created, Self::Login, Self::Named, Self::AnonymousUntil, Self::FormerExpired, Self::FormerCreated];
 
     pub(crate) fn name(self) -> &'static [u8] {
         match self {
@@ -53,6 +58,8 @@ impl Mark {
             Self::Login => b"sojourn:login",
             Self::Named => b"sojourn:named",
             Self::AnonymousUntil => b"sojourn:anonymous-until",
+            Self::FormerExpired => b"sojourn:former-expired",
+            Self::FormerCreated => b"sojourn:former-created",
         }
     }
 
@@ -98,8 +105,12 @@ impl View {
 
 /// A name for a session that grants no access: 32 hex digits of a hash of its id.
 pub fn handle(id: &[u8]) -> String {
+    format!("{:032x}", id_hash(id))
+}
+
+pub(crate) fn id_hash(id: &[u8]) -> u128 {
     let digest = Sha256::new().chain_update(b"sojourn device\0").chain_update(id).finalize();
-    format!("{:032x}", u128::from_be_bytes(digest.first_chunk().copied().unwrap_or_default()))
+    u128::from_be_bytes(digest.first_chunk().copied().unwrap_or_default())
 }
 
 /// Some of a user's sessions.

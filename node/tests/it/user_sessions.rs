@@ -58,6 +58,10 @@ async fn users_are_found_in_values_in_hashes_and_by_name() {
     let ends_at: u64 = cluster.served_at(na(0), "PEXPIRETIME renamed")[1..].parse().expect("a time");
     assert!(ends_at <= before.created_at_ms + 600_000, "the lifetime has restarted");
     expect(cluster, na(0), &[("SOJOURN.REVOKE 7", ":3"), (&save("early", 7), "$-1"), (&save("next", 7), "+OK")]);
+    for late in ["MSET early user_id|i:7;", "MSETNX early user_id|i:7;", "COPY next early", "RENAME next early"] {
+        assert!(cluster.answer_at(na(0), late).starts_with("-ERR"), "{late}");
+    }
+    expect(cluster, na(0), &[("EXISTS early", ":0"), ("EXISTS next", ":1")]);
 
     for client in [client, MemoryStore::new().client()] {
         let mut ids = Vec::new();

@@ -5,8 +5,8 @@ use crate::{wire_enum, wire_struct};
 use sojourn_core::{
     duties::{CopiedUpTo, ShardReport},
     state::{
-        Answers, Arrival, Cleared, Departure, HeldKeys, Lacking, Meanwhile, Meta, Moves, Remembered, Revocation, Right,
-        SenderAnswers, Tombs, Usage, UserRevocation,
+        Answers, Arrival, Cleared, Cutoff, Departure, HeldKeys, Lacking, Meanwhile, Meta, Moves, Remembered,
+        Revocation, Right, SenderAnswers, Tombs, Usage, UserRevocation,
     },
     tombstones::Collectable,
 };
@@ -49,7 +49,7 @@ wire_struct!(ShardReport {
 impl Wire for Revocation {
     /// The first release had only a number for each user: the epoch.
     fn put(&self, out: &mut Writer) {
-        let Self { base, counts, until, is_settled, erased_at } = self;
+        let Self { base, counts, until, is_settled, erased_at, cutoff } = self;
         if !out.has(4) {
             return self.epoch().put(out);
         }
@@ -59,6 +59,7 @@ impl Wire for Revocation {
         is_settled.put(out);
         // A region that still writes format 12 applies the revocation, and learns of the erasure after its upgrade.
         crate::put_field!(out, erased_at, 13);
+        crate::put_field!(out, cutoff, 14);
     }
     fn take(input: &mut Reader<'_>) -> Result<Self, WireError> {
         let base = u64::take(input)?;
@@ -71,10 +72,12 @@ impl Wire for Revocation {
             until: Wire::take(input)?,
             is_settled: Wire::take(input)?,
             erased_at: crate::take_field!(input, 13),
+            cutoff: crate::take_field!(input, 14),
         })
     }
 }
 
+wire_struct!(Cutoff { before, spared });
 wire_struct!(UserRevocation { namespace, user, revocation });
 wire_struct!(Cleared { epoch, before, arrived });
 wire_struct!(Meta {

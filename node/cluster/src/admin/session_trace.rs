@@ -10,7 +10,7 @@ use crate::{
 };
 use futures::future::{FutureExt, join, join_all};
 use sojourn_core::{
-    Answer, Key, Life, NodeId, Projection, Query, Record, RegionId, ShardId, State, View, migration::note_key,
+    Answer, Key, Life, NodeId, Projection, Query, Record, RegionId, ShardId, View, migration::note_key,
     placement::GroupName,
 };
 use sojourn_storage::env::millis;
@@ -79,7 +79,7 @@ impl Operator {
             leads: lead.is_some(),
             applied: sessions.applied().unwrap_or(0),
             known: record.and_then(|record| {
-                let is_revoked = sessions.audit(|state| is_revoked(state, key, &record));
+                let is_revoked = sessions.audit(|state| state.is_revoked(key, &record));
                 known(&record, live.as_deref(), is_revoked)
             }),
             ending: sessions.ending(key),
@@ -88,11 +88,6 @@ impl Operator {
             copied_ms: age.map(millis),
         })
     }
-}
-
-fn is_revoked(state: &State, key: &Key, record: &Record) -> bool {
-    let owner = record.owner.as_ref().filter(|owner| !owner.user.is_empty());
-    owner.is_some_and(|owner| owner.revocation_epoch < state.revocation_epoch(key.namespace(), &owner.user))
 }
 
 /// `live` is the session as the replica would answer a read with it, so with its last use.

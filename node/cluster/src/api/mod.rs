@@ -6,6 +6,7 @@
 
 pub(crate) mod bulk;
 pub mod clear;
+mod cutoffs;
 mod horizon;
 pub(crate) mod listings;
 mod moves;

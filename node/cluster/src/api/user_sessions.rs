@@ -2,8 +2,13 @@
 //!
 //! A listing uses this region's replicas, and asks only other residency areas. Ending sessions asks every primary, because it must
 //! not miss a login that has not replicated yet. Each session then ends by an ordinary delete, which is confirmed like any logout.
+//! [A cutoff](super::cutoffs) ends those that no primary knows of.
 
-use super::{Api, Horizon, NamespaceScope, user_lookup};
+use super::{
+    Api, Horizon, NamespaceScope,
+    cutoffs::{self, OtherSessions},
+    user_lookup,
+};
 use crate::backend::{
     Backend, USER_SESSIONS_SINCE, Unavailable, region_name,
     user_sessions::{Survey, keep_latest_copies, survey},
@@ -21,7 +26,7 @@ use sojourn_proto::sessions::{
     v1,
 };
 use std::{collections::BTreeSet, time::Duration};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 /// Until when attempts are repeated while a region fails over, and the pause between them.
 const RETRY_FOR: Duration = Duration::from_millis(RECONNECT_WAIT_MS);
@@ -106,7 +111,31 @@ pub async fn end(
     user: &[u8],
     selection: &Selection,
 ) -> Result<Ended, Unavailable> {
-    let (rules, deadline) = (check_indexed(backend, namespace)?, Instant::now() + RETRY_FOR);
+    let (rules, began) = (check_indexed(backend, namespace)?, Instant::now());
+    let deadline = began + RETRY_FOR;
+    let mut deleting = Box::pin(find_and_delete(backend, (namespace, rules), user, selection, deadline));
+    let Selection::Except(spared) = selection else { return deleting.await };
+    let others = OtherSessions { backend, namespace, rules, user, spared, began };
+    let (deleted, cut_off) = match timeout(cutoffs::MARGIN, &mut deleting).await {
+        Ok(deleted) => (deleted, Ok(0)),
+        // This region may be partitioned. Then the request fails, but takes effect like a delete: here now, and elsewhere later.
+        Err(_elapsed) => tokio::join!(deleting, others.cut_off_here()),
+    };
+    let Ended { mut count, has_sessions } = deleted?;
+    count += cut_off.unwrap_or(0);
+    while let Err(failure) = others.cut_off_everywhere(&mut count).await {
+        pause_or_fail(failure, deadline).await?;
+    }
+    Ok(Ended { count, has_sessions: has_sessions || count > 0 })
+}
+
+async fn find_and_delete(
+    backend: &dyn Backend,
+    (namespace, rules): (NamespaceId, Rules),
+    user: &[u8],
+    selection: &Selection,
+    deadline: Instant,
+) -> Result<Ended, Unavailable> {
     let is_one = matches!(selection, Selection::Handle(_));
     // A delete that was applied but not confirmed is repeated, although no later survey shows its session.
     let (mut ended, mut seen, mut pending) = (Ended::default(), BTreeSet::new(), Vec::new());

@@ -59,11 +59,7 @@ pub(crate) async fn survey(
     wanted: impl Fn(RegionId) -> bool,
 ) -> Survey {
     let (here, world) = (backend.region().region, backend.world());
-    let (mut regions, failure) = match &world {
-        Some(world) => primaries(world, namespace, wanted),
-        None => (BTreeSet::from_iter(backend.other_regions().into_iter().filter(|other| wanted(*other))), None),
-    };
-    regions.insert(here);
+    let (regions, failure) = regions_to_ask(backend, namespace, wanted);
     let answers = regions.into_iter().map(|region| async move {
         match region == here {
             true => (region, in_this_region(backend, namespace, user).await),
@@ -82,6 +78,20 @@ pub(crate) async fn survey(
     }
     keep_latest_copies(&mut survey.current);
     survey
+}
+
+/// This region and the [`primaries`].
+pub(crate) fn regions_to_ask(
+    backend: &dyn Backend,
+    namespace: NamespaceId,
+    wanted: impl Fn(RegionId) -> bool,
+) -> (BTreeSet<RegionId>, Option<Unavailable>) {
+    let (mut regions, failure) = match backend.world() {
+        Some(world) => primaries(&world, namespace, wanted),
+        None => (BTreeSet::from_iter(backend.other_regions().into_iter().filter(|other| wanted(*other))), None),
+    };
+    regions.insert(backend.region().region);
+    (regions, failure)
 }
 
 /// The regions that serve the `wanted` home regions, and an error if one has none.

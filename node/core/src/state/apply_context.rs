@@ -4,7 +4,10 @@
 //! place.
 
 use super::{
-    Edited, Edition, Effect, Ended, Event, SESSION_BYTES_MAX, State, bans::Ban, dirty_records::Part, list_place,
+    Edited, Edition, Effect, Ended, Event, SESSION_BYTES_MAX, State,
+    bans::{Ban, LOGIN_BAN_MS},
+    dirty_records::Part,
+    list_place,
 };
 use crate::{
     Bug,
@@ -169,15 +172,22 @@ impl ApplyContext<'_> {
 
     /// Ends the session under `key`.
     pub fn end(&mut self, key: &Key, expired: bool) {
-        self.leave_tombstone(key, expired, false, None);
+        self.leave_tombstone(key, expired, false, |ban| ban);
     }
 
     /// Ends a user's session whose record does not show the user.
     pub fn end_logged_out(&mut self, key: &Key) {
-        self.leave_tombstone(key, false, false, self.rules.logins.protects_logouts.then_some(Ban::Logins));
+        let at_least = self.rules.logins.protects_logouts.then_some(Ban::Logins);
+        self.leave_tombstone(key, false, false, |ban| ban.or(at_least));
     }
 
-    fn leave_tombstone(&mut self, key: &Key, expired: bool, is_renamed: bool, ban: Option<Ban>) {
+    fn leave_tombstone(
+        &mut self,
+        key: &Key,
+        expired: bool,
+        is_renamed: bool,
+        adjust_ban: impl FnOnce(Option<Ban>) -> Option<Ban>,
+    ) {
         let Some(old) = self.state.records.get(key) else { return };
         self.replace_departed(key);
         let rules = self.rules_of(key);
@@ -191,8 +201,9 @@ impl ApplyContext<'_> {
         } else {
             rules.tombstone_ms
         };
-        let ban = self.ban_after(key, &old, expired).or(ban);
-        let stands_ms = stands_ms.max(ban.map_or(0, Ban::duration_ms));
+        let ban = adjust_ban(self.ban_after(key, &old, expired));
+        let may_be_saved_late = self.has_tracked_login(&old) && self.command_rules.minted(key.id()).is_none();
+        let stands_ms = stands_ms.max(if may_be_saved_late { LOGIN_BAN_MS } else { ban.map_or(0, Ban::duration_ms) });
         let collect_at = self.stamp.max(old.incarnation.stamp).saturating_add(stands_ms);
         // Until other regions learn of the end, they may extend the deadline of a foreign id by up to this much.
         let moved_ms = if rules.absolute_moves { rules.absolute_ms } else { 0 };
@@ -223,7 +234,22 @@ impl ApplyContext<'_> {
 
     /// Destroys the live session under `key`, and tells watchers of it as `event`.
     pub fn end_as(&mut self, key: &Key, event: Event) {
-        self.leave_tombstone(key, false, event == Event::RenameFrom && self.state.edition >= Edition::Format13, None);
+        self.leave_tombstone(
+            key,
+            false,
+            event == Event::RenameFrom && self.state.edition >= Edition::Format13,
+            |ban| ban,
+        );
+        self.report_as(event);
+    }
+
+    /// Destroys a hash that has lost its only field, the user. As if it had more fields, the user may log in again.
+    pub fn end_without_user(&mut self, key: &Key, event: Event) {
+        self.leave_tombstone(key, false, false, |ban| ban.filter(|ban| *ban == Ban::All));
+        self.report_as(event);
+    }
+
+    fn report_as(&mut self, event: Event) {
         if let Some(effect) = self.effects.last_mut() {
             effect.event = event;
         }

@@ -199,13 +199,15 @@ impl ApplyContext<'_> {
         Ok(Outcome::Record(Some(view)))
     }
 
-    fn arrive(&mut self, key: &Key, from: Key, replace: bool, view: View) -> Result<Outcome, Refusal> {
+    fn arrive(&mut self, key: &Key, from: Key, replace: bool, mut view: View) -> Result<Outcome, Refusal> {
         let version = view.version;
         if let Some(known) = self.state.moves.arrivals.get(&from).filter(|known| known.version == version) {
             return Ok(Outcome::Count(i64::from(known.arrived)));
         }
         let lives = self.live(key).is_some();
-        let refused = !lives && self.check_unused(key).is_err();
+        let owner = self.owner_under(key, view.owner);
+        let refused = !lives && self.check_unused(key).is_err() || (replace || !lives) && owner.is_err();
+        view.owner = owner.unwrap_or_default();
         let arrived = !refused && (replace || !lives);
         self.home()?;
         // The first release did not note this, and replicas that have its notes must not differ from others.

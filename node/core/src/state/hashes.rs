@@ -8,6 +8,7 @@ use super::{
 use crate::{
     command::{Expiry, Op, Outcome, Refusal},
     ids::Key,
+    logins::user_of,
     session::{Fields, Kind, Owner, Record},
 };
 use std::sync::Arc;
@@ -24,6 +25,11 @@ impl Held {
     /// Its fields; none if there is no live session.
     pub fn fields(&self) -> Result<&Fields, Refusal> {
         self.record.as_deref().map_or(Ok(&self.none), ApplyContext::fields)
+    }
+
+    fn loses_user(&self) -> bool {
+        self.owner.as_ref().is_some_and(|owner| owner.user.is_empty())
+            && self.record.as_ref().is_some_and(|record| user_of(record.owner.as_deref()).is_some())
     }
 }
 
@@ -109,6 +115,9 @@ impl ApplyContext<'_> {
         let record = held.record.as_deref();
         let times = self.times(Expiry::Keep, record);
         match (record, fields.is_empty()) {
+            (Some(record), true) if record.field_count() == 1 && held.loses_user() => {
+                self.end_without_user(key, Event::Emptied(event));
+            }
             (Some(_), true) => self.end_as(key, Event::Emptied(event)),
             (Some(record), false) => {
                 self.check_change(kind, held.fields()?, &fields)?;

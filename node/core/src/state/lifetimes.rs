@@ -84,7 +84,12 @@ impl ApplyContext<'_> {
     }
 
     fn set_expiry(&mut self, key: &Key, expiry: Expiry, condition: ExpireCondition) -> Outcome {
-        let Some(record) = self.live(key) else { return Outcome::Count(0) };
+        let Some(record) = self.live(key) else {
+            if (Op::SetExpiry { expiry, condition }).logs_out(self.stamp) {
+                self.ban_expired(key);
+            }
+            return Outcome::Count(0);
+        };
         let is_timed = record.idle_timeout_ms > 0;
         let deadline = Some(record.idle_deadline).filter(|deadline| is_timed && *deadline != NEVER);
         let is_met = if expiry == Expiry::Never {

@@ -3,7 +3,7 @@
 use super::{Edition, apply_context::ApplyContext, bans::Ban, streams::told_as};
 use crate::{
     command::{Outcome, Refusal},
-    ids::{Key, NEVER, Stamp},
+    ids::{Key, NEVER},
     logins::{Mark, is_mark, user_of},
     session::{Fields, Life, Owner, Record},
 };
@@ -19,24 +19,23 @@ impl ApplyContext<'_> {
         let same_login = old.filter(|old| user.is_some() && user_of(old.owner.as_deref()) == user);
 
         let is_limited = rules.lifetime_ms > 0 && (self.is_save || user.is_some());
-        let created = old.and_then(|old| Mark::Created.on(old)).or_else(|| {
-            let resumed = known.filter(|_| user.is_some() || !rules.reads_users);
-            is_limited
-                .then(|| resumed.and_then(|ended| self.start_of_expired(ended)).unwrap_or(record.incarnation.stamp))
-        });
+        // A save that spans the idle deadline must not restart the lifetime.
+        let resumed = known.filter(|_| is_limited && (user.is_some() || !rules.reads_users));
+        let created = resumed
+            .and_then(|known| self.expired_before(known)?.created)
+            .or_else(|| Mark::Created.on(old?))
+            .or(is_limited.then_some(record.incarnation.stamp));
         // Passport logs out by saving without the user, and then deleting. That delete has to know of the login.
         let former_login = old.filter(|_| user.is_none() && rules.protects_logouts);
         let login = same_login.or(former_login).and_then(|old| Mark::Login.on(old)).or_else(|| {
             (rules.records_logins && user.is_some()).then(|| same_login.map_or(self.stamp, |old| old.incarnation.stamp))
         });
         let named = same_login.and_then(|old| Mark::Named.on(old));
-        let ban =
-            known.and_then(|known| Ban::of(known, self.stamp)).filter(|(ban, _)| *ban == Ban::Logins && user.is_none());
 
         Mark::Created.set(&mut record.owner, created);
         Mark::Login.set(&mut record.owner, login);
         Mark::Named.set(&mut record.owner, named);
-        Mark::AnonymousUntil.set(&mut record.owner, ban.map(|(_, until)| until));
+        self.inherit_ban(known, &mut record.owner);
         if let Some(start) = rules.start_of(&record) {
             record.absolute_deadline = record.absolute_deadline.min(start.saturating_add(rules.lifetime_ms));
             if record.idle_deadline != NEVER {
@@ -46,13 +45,17 @@ impl ApplyContext<'_> {
         record
     }
 
-    /// When a session was created that has reached its idle deadline. A save that spans that deadline must not restart its lifetime.
-    fn start_of_expired(&self, ended: &Record) -> Option<Stamp> {
-        let lifetime_ms = self.rules.logins.lifetime_ms;
-        let start = ended.absolute_deadline.checked_sub(lifetime_ms)?;
-        // Otherwise the deadline may be the one that counts from the last write.
-        let is_from_creation = start <= ended.incarnation.stamp && lifetime_ms <= self.rules.absolute_ms;
-        (ended.is_expiry() && is_from_creation).then_some(start)
+    /// Has an anonymous session protect its id as `known`, the record that it replaces, did.
+    pub(super) fn inherit_ban(&self, known: Option<&Record>, owner: &mut Option<Box<Owner>>) {
+        let (rules, known) = (self.rules.logins, known.filter(|_| user_of(owner.as_deref()).is_none()));
+        let ban = known.and_then(|known| Ban::of(known, self.stamp)).filter(|(ban, _)| *ban == Ban::Logins);
+        let is_tracked = |known: &&Record| {
+            known.life == Life::Live || (rules.protects_logouts || rules.reads_users) && self.had_tracked_login(known)
+        };
+        let expired = known.filter(is_tracked).and_then(|known| self.expired_before(known));
+        Mark::AnonymousUntil.set(owner, ban.map(|(_, until)| until));
+        Mark::FormerExpired.set(owner, expired.map(|expired| expired.at));
+        Mark::FormerCreated.set(owner, expired.and_then(|expired| expired.created));
     }
 
     /// The owner after a save that replaces the whole value. A named user stays, unless the value has another one.

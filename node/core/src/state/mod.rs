@@ -14,6 +14,7 @@ mod catch_up;
 mod cold_fields;
 mod conflict_log;
 pub mod cross_shard_rename;
+mod cutoffs;
 mod deadlines;
 mod deduplication;
 mod delayed_writes;
@@ -56,6 +57,7 @@ mod tombstone_move;
 mod touches;
 mod transaction;
 mod transient;
+mod user_conflicts;
 mod user_erasure;
 mod write_rights;
 
@@ -63,6 +65,7 @@ pub use bulk::{Cleared, Clears, ENDED_PER_APPLY_MAX};
 pub use cold_fields::ColdSession;
 pub use conflict_log::{CONFLICT_MS, Conflict, JOURNAL, Side, journaled_namespace};
 pub use cross_shard_rename::{Arrival, Departure, Meanwhile, Moves};
+pub use cutoffs::Cutoff;
 pub use deduplication::{
     ANSWER_LEAP_MS_MAX, ANSWER_MS_MAX, Answers, HeldKeys, ON_THE_WAY_MS_MAX, REPEATED_MS_MAX, Remembered, SenderAnswers,
 };

@@ -66,6 +66,7 @@ impl ApplyContext<'_> {
                 Return::Merge | Return::Copy => settle(orphan, epoch, self.stamp),
             };
             let settled = if is_revised { amended(key, settled, current.as_deref()) } else { settled };
+            let settled = self.keeping_user_change(key, settled);
             tally.count(&settled);
             if matches!(settled, Settled::Journaled { .. }) {
                 let (mine, theirs) = (Side::of(mine), current.as_deref().map(Side::of));

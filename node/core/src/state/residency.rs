@@ -3,6 +3,7 @@
 use super::{
     Edition, State,
     apply_context::ApplyContext,
+    bans::Ban,
     bulk::{bounded, count},
     deduplication::forget_contents,
     index::List,
@@ -170,7 +171,9 @@ impl ApplyContext<'_> {
             return Ok(Outcome::Done);
         }
         let (home, at) = (self.home()?, self.stamp);
-        let collect_at = at.saturating_add(self.rules.tombstone_ms);
+        // The id may be that of a login which a lost region had not replicated.
+        let ban = self.rules.logins.protects_logouts.then_some(Ban::Logins);
+        let collect_at = at.saturating_add(self.rules.tombstone_ms.max(ban.map_or(0, Ban::duration_ms)));
         let tombstone = Record {
             incarnation: self.next_incarnation(key),
             version: self.next_version(key, home, Version::default()),
@@ -180,7 +183,7 @@ impl ApplyContext<'_> {
             written: at,
             idle_timeout_ms: 0,
             idle_deadline: at,
-            absolute_deadline: at.saturating_add(self.rules.absolute_ms),
+            absolute_deadline: ban.map_or(at.saturating_add(self.rules.absolute_ms), Ban::as_deadline),
             owner: None,
             body: Body::Hot(Fields::new()),
         };

@@ -15,7 +15,7 @@
 //! revocation of the user covers the sessions that live by then.
 
 use super::{
-    Edition, State,
+    Cutoff, Edition, State,
     apply_context::ApplyContext,
     bulk::{bounded, count},
     streams::told_as,
@@ -44,6 +44,9 @@ pub const REVOCATION_MS_MIN: u64 = 24 * 60 * 60_000;
 /// default lifetime of a session.
 const UNDATED_MS: u64 = 30 * REVOCATION_MS_MIN;
 
+/// For how long a cutoff is remembered at least, in ms.
+const CUTOFF_MS: u64 = UNDATED_MS;
+
 /// How often a user was revoked.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Revocation {
@@ -58,6 +61,8 @@ pub struct Revocation {
     pub is_settled: bool,
     /// When the user was last erased; 0 if never. No contents of their revoked sessions may be kept then.
     pub erased_at: Stamp,
+    /// The logins that are over whatever their epoch.
+    pub cutoff: Cutoff,
 }
 
 /// The revocation of one user.
@@ -125,7 +130,10 @@ impl Revocation {
     /// What two shards know together.
     #[must_use]
     pub fn joined(mut self, other: &Self) -> Self {
-        self.is_settled = self.is_settled && self.includes(other) || other.is_settled && other.includes(&self);
+        let cutoff = self.cutoff.joined(&other.cutoff);
+        let settles = |one: &Self, rest: &Self| one.is_settled && one.includes(rest) && one.cutoff == cutoff;
+        self.is_settled = settles(&self, other) || settles(other, &self);
+        self.cutoff = cutoff;
         self.base = self.base.max(other.base);
         for (region, count) in &other.counts {
             let own = self.counts.entry(*region).or_default();
@@ -141,11 +149,13 @@ impl Revocation {
         let joined = self.clone().joined(other);
         (joined.base, joined.is_settled, joined.erased_at) != (self.base, self.is_settled, self.erased_at)
             || joined.counts != self.counts
+            || joined.cutoff != self.cutoff
     }
 
     fn digest(&self, namespace: NamespaceId, user: &[u8]) -> u64 {
         let counts = self.counts.iter();
-        let counts = counts.fold(0, |sum, (region, count)| digest::mixed([sum, u64::from(region.0), *count, 1]));
+        let counts = counts
+            .fold(self.cutoff.digest(), |sum, (region, count)| digest::mixed([sum, u64::from(region.0), *count, 1]));
         let settled = u64::from(self.is_settled);
         digest::mixed([position(namespace, user), self.base, counts, settled]) ^ self.erasure_digest(namespace, user)
     }
@@ -155,7 +165,8 @@ impl Revocation {
     }
 
     fn kept_until(&self) -> Stamp {
-        if self.erased_at == 0 { self.until } else { self.until.max(self.erased_at.saturating_add(ERASURE_MS)) }
+        let after = |time: Stamp, ms: u64| if time == 0 { 0 } else { time.saturating_add(ms) };
+        self.until.max(after(self.erased_at, ERASURE_MS)).max(after(self.cutoff.before, CUTOFF_MS))
     }
 }
 
@@ -293,10 +304,14 @@ impl Revocations {
 impl State {
     /// A user's revocation epoch, 0 at first. Sessions whose login read a lower one are over.
     pub fn revocation_epoch(&self, namespace: NamespaceId, user: &[u8]) -> u64 {
+        self.revocation(namespace, user).map_or(0, Revocation::epoch)
+    }
+
+    pub(super) fn revocation(&self, namespace: NamespaceId, user: &[u8]) -> Option<&Revocation> {
         if self.revocations.known.is_empty() {
-            return 0;
+            return None;
         }
-        self.revocations.get(namespace, &self.residency.revoked_as(namespace, user)).map_or(0, Revocation::epoch)
+        self.revocations.get(namespace, &self.residency.revoked_as(namespace, user))
     }
 
     /// Replaces the names of revoked users by pseudonyms, in namespaces that have these from now on.
@@ -390,14 +405,15 @@ impl State {
         self.revocations.saving.clone()
     }
 
-    /// Whether the session's login read an epoch lower than the user's current one.
-    pub(super) fn is_revoked(&self, key: &Key, record: &Record) -> bool {
+    /// Whether the session's login read an epoch lower than the user's current one, or is before the user's cutoff.
+    pub fn is_revoked(&self, key: &Key, record: &Record) -> bool {
         let Some(owner) = record.owner.as_deref().filter(|owner| !owner.user.is_empty()) else { return false };
         if self.plants.has(Bug::RevokesByWallClock) {
             let user = (key.namespace(), owner.user.clone());
             return self.planted_revocations.get(&user).is_some_and(|at| record.incarnation.stamp < *at);
         }
-        owner.revocation_epoch < self.revocation_epoch(key.namespace(), &owner.user)
+        let known = self.revocation(key.namespace(), &owner.user);
+        known.is_some_and(|known| owner.revocation_epoch < known.epoch() || known.cutoff.ends(key, record))
     }
 
     /// The user's sessions that are revoked but not ended, whichever region orders them.
@@ -493,7 +509,7 @@ impl ApplyContext<'_> {
         let due: Vec<(NamespaceId, Box<[u8]>)> = due.map(|(namespace, user)| (namespace, user.into())).collect();
         for (namespace, user) in &due {
             let Some(known) = self.state.revocations.get(*namespace, user).cloned() else { continue };
-            let kept = if known.until == 0 {
+            let kept = if known.until == 0 && known.cutoff.before == 0 {
                 Some(Revocation { until: self.stamp.saturating_add(UNDATED_MS), ..known })
             } else if !known.is_settled {
                 Some(Revocation { is_settled: true, ..known })

@@ -67,6 +67,7 @@ impl ApplyContext<'_> {
                 if *key == to || !self.make_way(&to, false)? {
                     return Err(Refusal::Exists);
                 }
+                self.owner_under(&to, owner.clone().or_else(|| self.state.record(key)?.owner.clone()))?;
                 self.update(key, if_version, expiry, owner, "hset", |old| patched(old, &set, &remove))?;
                 self.rename(key, &to, false)?;
                 self.state.record(&to).map(|record| written(&record)).ok_or(Refusal::Gone)
@@ -134,7 +135,7 @@ impl ApplyContext<'_> {
         if !self.make_way(to, replace)? {
             return Ok(Outcome::Count(0));
         }
-        let moved = self.under(to, &record);
+        let moved = self.under(to, &record)?;
         self.end_as(key, Event::RenameFrom);
         self.place(to, moved, Event::RenameTo);
         Ok(Outcome::Count(1))
@@ -145,15 +146,19 @@ impl ApplyContext<'_> {
         if key == to || !self.make_way(to, replace)? {
             return Ok(Outcome::Count(0));
         }
-        let copied = self.under(to, &record);
+        let copied = self.under(to, &record)?;
         self.place(to, copied, Event::Changed("copy_to"));
         Ok(Outcome::Count(1))
     }
 
     /// Copies a session of another shard.
-    fn copy_in(&mut self, key: &Key, view: View, replace: bool) -> Result<Outcome, Refusal> {
+    fn copy_in(&mut self, key: &Key, mut view: View, replace: bool) -> Result<Outcome, Refusal> {
         self.home_of(key)?;
-        let lives = self.make_way(key, replace)? && self.revive(key, view, Event::Changed("copy_to"));
+        if !self.make_way(key, replace)? {
+            return Ok(Outcome::Count(0));
+        }
+        view.owner = self.owner_under(key, view.owner)?;
+        let lives = self.revive(key, view, Event::Changed("copy_to"));
         Ok(Outcome::Count(i64::from(lives)))
     }
 
@@ -167,13 +172,14 @@ impl ApplyContext<'_> {
     }
 
     /// The record as it is written under another id.
-    fn under(&mut self, to: &Key, record: &Record) -> Record {
+    fn under(&mut self, to: &Key, record: &Record) -> Result<Record, Refusal> {
         let above = self.state.records.get(to).map_or(0, |old| old.version.sequence);
         let mut moved = record.clone();
+        moved.owner = self.owner_under(to, moved.owner)?;
         moved.incarnation = self.next_incarnation(to);
         moved.version.sequence = self.state.next_sequence(to.slot(), above);
         moved.version.epoch = self.epoch_after(moved.home, moved.version);
         moved.written = self.stamp;
-        self.limited(to, moved)
+        Ok(self.limited(to, moved))
     }
 }

@@ -50,7 +50,10 @@ impl ApplyContext<'_> {
                 Ok(Outcome::Bytes(text))
             }
             Op::GetDelete => {
-                let Some(record) = self.live_kind(key, Kind::String)? else { return Ok(Outcome::Nothing) };
+                let Some(record) = self.live_kind(key, Kind::String)? else {
+                    self.ban_expired(key);
+                    return Ok(Outcome::Nothing);
+                };
                 self.end(key, false);
                 Ok(Outcome::Bytes(text_of(&record).into()))
             }

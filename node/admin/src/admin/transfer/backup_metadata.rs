@@ -62,6 +62,6 @@ pub async fn revocations(node: Node, Body(body): Body<ListRevocations>) -> Resul
             region.namespaces.get(&namespace).filter(|_| !user.is_empty() && !is_pseudonym(&user))?.name.clone();
         Some(Revoked { namespace, user: (&*user).into(), revocation_epoch: revocation.epoch() })
     };
-    let revocations = page.known.into_iter().filter_map(shown).collect();
+    let revocations = page.known.into_iter().filter(|one| one.revocation.epoch() > 0).filter_map(shown).collect();
     Ok(Json(Revocations { revocations, next: last.checked_add(1) }))
 }

@@ -3,12 +3,14 @@
 use super::{T, apply, bytes, restored};
 use crate::{
     Command, Condition, Expiry, Fields, Op, Outcome, Owner, Projection, Refusal, RegionId, State, View,
-    command::ExpireCondition,
+    command::{ExpireCondition, MoveStep},
     logins::{login_time, user_of},
     merge::merge,
     policy::{AfterDestroy, FieldsFormat, LoginLimits, Policy},
+    reconciliation::Orphaned,
     samples::key,
-    state::{Revocation, UserRevocation},
+    state::{Cutoff, Revocation, UserRevocation},
+    tombstones::Return,
 };
 
 const MINUTE: u64 = 60_000;
@@ -57,12 +59,33 @@ impl Shop {
         view
     }
 
-    /// As a region learns of it that was unreachable: without the namespace's rules.
     fn revoke(&mut self, minute: u64, user: &str) {
+        let until = T + minute * MINUTE + Revocation::remembered_ms(&self.policy.rules(true));
+        self.learn(minute, user, Revocation::default().revoked_by(RegionId(1), until));
+    }
+
+    fn user(&mut self, minute: u64, id: &str) -> Option<Box<[u8]>> {
+        user_of(self.read(minute, id)?.owner.as_deref()).map(Box::from)
+    }
+
+    /// Takes over from a copy of itself, which goes on under the old epoch.
+    fn fail_over(&mut self) -> Self {
+        let lost = Self { state: restored(&self.state), policy: self.policy.clone() };
+        self.run(0, "any", Op::Assume { home: RegionId(0), epoch: 2 });
+        lost
+    }
+
+    fn reconcile(&mut self, minute: u64, id: &str, lost: &Self) {
+        let mine = (*lost.state.record(&key(id)).expect("a record")).clone();
+        let (home, orphans) = (RegionId(0), vec![Orphaned { key: key(id), mine, base: None }]);
+        let op = Op::Settle { by: home, home, epoch: 2, how: Return::Merge, orphans, is_contested: false };
+        assert!(matches!(self.run(minute, id, op), Outcome::Settled(_)));
+    }
+
+    /// As a region learns of it that was unreachable: without the namespace's rules.
+    fn learn(&mut self, minute: u64, user: &str, revocation: Revocation) {
         self.read(minute, "any");
         let now = T + minute * MINUTE;
-        let until = now + Revocation::remembered_ms(&self.policy.rules(true));
-        let revocation = Revocation::default().revoked_by(RegionId(1), until);
         let known = vec![UserRevocation { namespace: key("any").namespace(), user: bytes(user), revocation }];
         apply(&mut self.state, now, Command::internal(key("any"), Op::LearnRevocations { known, count_max: 9 }));
     }
@@ -180,4 +203,131 @@ fn a_logout_that_removes_the_user_before_it_deletes_holds_too() {
         shop.run(1, "a", Op::Destroy);
         assert_eq!(shop.save(2, "a", "ann"), may_log_in);
     }
+}
+
+fn all_but(minute: u64, id: &str) -> Revocation {
+    Revocation { cutoff: Cutoff::sparing(T + minute * MINUTE, &[bytes(id)]), ..Revocation::default() }
+}
+
+#[test]
+fn a_login_form_after_the_idle_deadline_keeps_the_protection() {
+    let ends: [fn(&mut Shop); 4] = [
+        |shop| shop.revoke(12, "ann"),
+        |shop| shop.learn(12, "ann", all_but(12, "other")),
+        |shop| drop(shop.run(12, "a", Op::Destroy)),
+        |shop| drop(shop.run(12, "a", Op::GetDelete)),
+    ];
+    for (end, is_form_first) in ends.into_iter().flat_map(|end| [(end, false), (end, true)]) {
+        let mut shop = Shop::new();
+        assert!(shop.save(0, "a", "ann") && (!is_form_first || shop.save(11, "a", "")));
+        end(&mut shop);
+        assert!(shop.save(13, "a", "") && !shop.save(14, "a", "ann"));
+        assert!(!shop.save(24, "a", "ann"), "the form has expired too");
+    }
+}
+
+#[test]
+fn a_login_form_after_the_idle_deadline_does_not_restart_the_lifetime() {
+    let mut shop = Shop::new();
+    assert!(shop.save(0, "a", "ann") && shop.save(0, "b", "ann") && shop.save(0, "c", ""));
+    assert!(["a", "b", "c"].into_iter().all(|id| shop.save(20, id, "")) && shop.save(21, "a", "ann"));
+    assert_eq!(shop.read(21, "a").expect("resumed").absolute_deadline, T + 25 * MINUTE);
+    assert!(!shop.save(26, "b", "ann") && shop.read(26, "b").is_some() && shop.save(26, "c", "ann"));
+}
+
+#[test]
+fn a_logout_after_a_short_timeout_holds() {
+    let mut shop = Shop::new();
+    shop.policy.idle_timeout_ms_max = 1_000;
+    shop.save(0, "a", "ann");
+    shop.run(1, "a", Op::Destroy);
+    assert!(!shop.save(1, "a", "ann"));
+}
+
+#[test]
+fn renames_and_copies_respect_and_inherit_a_ban() {
+    for (user, way) in ["ann", ""].into_iter().flat_map(|user| (0..4).map(move |way| (user, way))) {
+        let mut shop = Shop::new();
+        assert!(shop.save(0, "a", "ann") && shop.save(0, "b", user));
+        shop.run(1, "a", Op::Destroy);
+        let (view, replace) = (shop.read(1, "b").expect("live"), true);
+        let outcome = match way {
+            0 => shop.run(2, "b", Op::Rename { to: key("a"), replace }),
+            1 => shop.run(2, "b", Op::Copy { to: key("a"), replace }),
+            2 => shop.run(2, "a", Op::CopyIn { view, replace }),
+            _ => shop.run(2, "a", Op::Move { step: MoveStep::Arrive { from: key("b"), replace, view } }),
+        };
+        assert!(!shop.save(3, "a", "ann"));
+        if user.is_empty() {
+            assert_eq!(shop.run(4, "a", Op::Rename { to: key("c"), replace }), Outcome::Count(1));
+            assert!(shop.save(4, "c", "ann"), "a login under a new id");
+        } else {
+            assert_eq!((outcome, shop.user(4, "b")), (Outcome::Refused(Refusal::Destroyed), Some(bytes("ann"))));
+        }
+    }
+}
+
+#[test]
+fn removing_a_user_that_is_the_only_field_allows_the_next_login() {
+    let (mut shop, fields) = (Shop::new(), Fields::from_slices(vec![(b"user", b"ann")]));
+    let login = Op::HashSetOwned { fields, only_new: false, user: Some(bytes("ann")), labels: Fields::new() };
+    let logout = Op::HashRemoveOwned { names: vec![bytes("user")], user: Some(bytes("")), labels: Fields::new() };
+    for op in [&login, &logout, &login, &logout] {
+        assert_eq!(shop.run(0, "a", op.clone()), Outcome::Count(1));
+    }
+    shop.run(1, "a", Op::Destroy);
+    assert_eq!(shop.run(1, "a", login), Outcome::Refused(Refusal::Destroyed));
+}
+
+#[test]
+fn reconciliation_keeps_a_removed_or_named_user() {
+    let mut shop = Shop::new();
+    assert!(shop.save(0, "out", "ann") && shop.save(0, "back", "ann") && shop.save(0, "named", ""));
+    let mut lost = shop.fail_over();
+    assert!(lost.save(1, "out", "") && lost.save(1, "back", ""));
+    lost.run(1, "named", Op::NameUser { user: bytes("ann"), labels: Fields::new() });
+    for (id, user) in [("out", "ann"), ("back", ""), ("back", "ann"), ("named", "")] {
+        assert!(shop.save(2, id, user));
+    }
+    for (id, user) in [("out", None), ("back", Some("ann")), ("named", Some("ann"))] {
+        shop.reconcile(3, id, &lost);
+        assert_eq!(shop.user(3, id), user.map(bytes), "{id}");
+    }
+    assert!(!shop.save(4, "out", "ann"));
+}
+
+#[test]
+fn a_cutoff_ends_an_unreplicated_login_but_no_spared_or_later_one() {
+    for after_destroy in [AfterDestroy::Anonymous, AfterDestroy::Create] {
+        let mut shop = Shop::new();
+        shop.policy.after_destroy = after_destroy;
+        assert!(shop.save(0, "own", "ann") && shop.save(0, "later", ""));
+        let mut lost = shop.fail_over();
+        assert!(lost.save(1, "stolen", "ann") && shop.save(3, "later", "ann"));
+        shop.learn(4, "ann", all_but(2, "own"));
+        shop.reconcile(5, "stolen", &lost);
+        shop.run(5, "own", Op::Rename { to: key("renamed"), replace: false });
+        assert_eq!(["stolen", "renamed", "later"].map(|id| shop.user(6, id).is_some()), [false, true, true]);
+        assert!(!shop.save(6, "stolen", "ann"));
+    }
+}
+
+#[test]
+fn a_later_cutoff_spares_nothing_that_an_earlier_one_has_ended() {
+    let (first, second) = (Revocation { is_settled: true, ..all_but(1, "a") }, all_but(3, "b"));
+    let both = first.clone().joined(&second);
+    assert!(both == second.joined(&first) && !both.is_settled);
+    for (login, lives) in [(0, false), (2, true)] {
+        let mut shop = Shop::new();
+        assert!(shop.save(0, "a", "ann") && shop.save(login, "b", "ann"));
+        shop.learn(4, "ann", both.clone());
+        assert_eq!(["a", "b"].map(|id| shop.read(4, id).is_some()), [false, lives]);
+    }
+}
+
+#[test]
+fn deleting_a_login_that_a_failover_has_lost_bans_its_id() {
+    let mut shop = Shop::new();
+    shop.run(0, "a", Op::Bury);
+    assert!(!shop.save(1, "a", "ann") && shop.save(1, "a", ""));
 }
