@@ -10,6 +10,7 @@ from wsgiref.simple_server import WSGIRequestHandler, WSGIServer, make_server
 
 import django
 import redis
+from asgiref.sync import sync_to_async
 from django.conf import settings
 from redis.backoff import ConstantBackoff
 from redis.retry import Retry
@@ -36,13 +37,14 @@ settings.configure(
     ],
     ROOT_URLCONF=__name__,
     SECRET_KEY=os.environ.get("SECRET", "change me"),
-    SESSION_ENGINE="django.contrib.sessions.backends.cache",
+    SESSION_ENGINE=__name__,
     TEMPLATES=[{"BACKEND": "django.template.backends.django.DjangoTemplates", "DIRS": [os.path.dirname(__file__)]}],
     TIME_ZONE="UTC",
 )
 django.setup()
 
 from django.contrib import auth  # noqa: E402 (needs the settings)
+from django.contrib.sessions.backends import cache as cached_sessions  # noqa: E402
 from django.core.cache import cache  # noqa: E402
 from django.core.management import call_command  # noqa: E402
 from django.core.wsgi import get_wsgi_application  # noqa: E402
@@ -52,6 +54,20 @@ from django.urls import path  # noqa: E402
 
 # With RESP3, each listed session is a dict.
 sojourn = redis.from_url(REDIS_URL, protocol=3, decode_responses=True, **REDIS_OPTIONS)
+
+
+class SessionStore(cached_sessions.SessionStore):
+    def cycle_key(self) -> None:
+        """Unlike Django's, this does not carry a login that has ended meanwhile over to the new key."""
+        if auth.SESSION_KEY not in self or not self.session_key:
+            return super().cycle_key()
+        old_key = self.cache_key
+        self.create()
+        if not self._cache.delete(old_key):
+            self.flush()
+
+    async def acycle_key(self) -> None:
+        await sync_to_async(self.cycle_key)()
 
 
 def visit(request):

@@ -58,6 +58,21 @@ everywhere("one device, the others and all are logged out, and stay so", async (
   assert.deepEqual(await usersOf([await eu.logIn("ann")]), ["ann"]);
 });
 
+everywhere("a slow request does not undo the framework's own logout", async (site, t) => {
+  const [visitor] = await logIn(site, "cy", ["na"]);
+  await visitor.visit();
+  const [stolen, finishSlowRequests] = [visitor.clone(), await beginSlowRequests(t, site)];
+  await visitor.request("/logout", site.name === "express" ? {} : undefined);
+  await finishSlowRequests();
+  assert.deepEqual(await usersOf([visitor, stolen]), [null, null]);
+  assert.deepEqual(await usersOf([await visitor.logIn("cy")]), ["cy"]);
+});
+
+test("Django's cycle_key keeps a login, unless it has ended", () => {
+  const env = { ...process.env, PYTHONPATH: "django", REDIS_URL: urlOf(SITES.find(({ name }) => name === "django"), "na") };
+  execFileSync("venv/bin/python", ["cycle_key.py"], { env });
+});
+
 everywhere("concurrent logins in two regions end the two oldest sessions", async (site, t) => {
   const old = await logIn(site, "bob");
   const finishSlowRequests = await beginSlowRequests(t, site);

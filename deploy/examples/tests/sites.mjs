@@ -63,6 +63,13 @@ export class Visitor {
     return this;
   }
 
+  /** Another browser with the same cookies. */
+  clone() {
+    const clone = new Visitor(this.site, this.port);
+    clone.#cookies = new Map(this.#cookies);
+    return clone;
+  }
+
   /** Saves the session, and returns its user and its number of views. */
   async visit() {
     return JSON.parse(await this.request("/"));

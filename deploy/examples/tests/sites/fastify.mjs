@@ -11,6 +11,7 @@ app.get("/login/:user", async (request) => {
   await request.session.regenerate();
   return (request.session.user = request.params.user);
 });
+app.get("/logout", ({ session }) => session.destroy().then(() => ""));
 app.get("/devices", async ({ session }) => {
   return (await store.devices(session.user, session)).map(({ current, handle, region }) => `<li>region ${region} ${current ? "This device" : handle}`).join("");
 });

@@ -22,6 +22,12 @@ class User(flask_login.UserMixin):
 flask_login.LoginManager(app).user_loader(User)
 
 
+@flask_login.user_logged_in.connect_via(app)
+@flask_login.user_logged_out.connect_via(app)
+def change_session_id(app, **_):
+    app.session_interface.regenerate(session)
+
+
 @app.get("/")
 def visit():
     session["views"] = session.get("views", 0) + 1
@@ -32,6 +38,11 @@ def visit():
 def login(name):
     flask_login.login_user(User(name))
     return name
+
+
+@app.get("/logout")
+def logout():
+    return str(flask_login.logout_user())
 
 
 @app.route("/devices", methods=["GET", "POST"])

@@ -17,6 +17,7 @@ app.get("/", ({ session, user = null }, response, next) => {
   session.save((error) => (error ? next(error) : response.json({ user, views: session.views })));
 });
 app.get("/login/:user", (request, response, next) => request.login(request.params.user, (error) => (error ? next(error) : response.end())));
+app.get("/logout", (request, response, next) => request.logout((error) => (error ? next(error) : response.end())));
 app.get("/devices", async ({ sessionID, user }, response) => {
   const devices = await client.sendCommand(["SOJOURN.SESSIONS", user, "CURRENT", `sess:${sessionID}`]);
   response.send(devices.map(({ current, handle, region }) => `<li>region ${region} ${current ? "This device" : handle}`).join(""));

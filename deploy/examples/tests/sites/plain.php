@@ -14,6 +14,8 @@ session_start();
 if ($page === 'login') {
     session_regenerate_id(true);
     $_SESSION['user_id'] = $name;
+} elseif ($page === 'logout') {
+    session_destroy();
 } elseif ($page === 'devices') {
     $redis = new Redis();
     $redis->connect($host, $port);
