@@ -5,7 +5,7 @@ use crate::{wire_enum, wire_struct};
 use sojourn_core::{
     duties::{CopiedUpTo, ShardReport, WriteGroup},
     state::{
-        Answers, Arrival, Cleared, Departure, Footprint, HeldKeys, Lacking, Meanwhile, Meta, Moves, Receipt,
+        Answers, Arrival, Cleared, Cutoff, Departure, Footprint, HeldKeys, Lacking, Meanwhile, Meta, Moves, Receipt,
         Remembered, Revocation, Right, SenderAnswers, Tombs, Transaction, Usage, UserRevocation,
     },
     tombstones::Collectable,
@@ -53,7 +53,7 @@ wire_struct!(ShardReport {
 impl Wire for Revocation {
     /// The first release had only a number for each user: the epoch.
     fn put(&self, out: &mut Writer) {
-        let Self { base, counts, until, is_settled, erased_at } = self;
+        let Self { base, counts, until, is_settled, erased_at, cutoff } = self;
         if !out.has(4) {
             return self.epoch().put(out);
         }
@@ -63,6 +63,7 @@ impl Wire for Revocation {
         is_settled.put(out);
         // A region that still writes format 12 applies the revocation, and learns of the erasure after its upgrade.
         crate::put_field!(out, erased_at, 13);
+        crate::put_field!(out, cutoff, 14);
     }
     fn take(input: &mut Reader<'_>) -> Result<Self, WireError> {
         let base = u64::take(input)?;
@@ -75,10 +76,12 @@ impl Wire for Revocation {
             until: Wire::take(input)?,
             is_settled: Wire::take(input)?,
             erased_at: crate::take_field!(input, 13),
+            cutoff: crate::take_field!(input, 14),
         })
     }
 }
 
+wire_struct!(Cutoff { before, spared });
 wire_struct!(UserRevocation { namespace, user, revocation });
 wire_struct!(Cleared { epoch, before, arrived });
 wire_struct!(Meta {

@@ -59,7 +59,10 @@ impl ApplyContext<'_> {
         let epoch_after = |mine: &Record| {
             if transactions.is_empty() { epoch } else { epoch.min(mine.version.epoch.saturating_add(1)) }
         };
-        let loses = |orphan: &Orphaned| matches!(self.decide(orphan, how, epoch_after(&orphan.mine)), Settled::Journaled { loser, .. } if loser == orphan.mine);
+        let loses = |orphan: &Orphaned| {
+            let settled = self.decide(orphan, how, epoch_after(&orphan.mine));
+            matches!(settled, Settled::Journaled { loser, .. } if loser == orphan.mine)
+        };
         let is_rejected = !transactions.is_empty() && self.would_tear((transactions, orphans), epoch, loses);
         let mut tally = Tally::default();
         for orphan @ Orphaned { key, mine, .. } in orphans {
@@ -68,10 +71,11 @@ impl ApplyContext<'_> {
             let mut settled = self.decide(orphan, how, epoch);
             if is_rejected && let Some(kept) = self.reject(key, &settled, current.as_deref()) {
                 let event = told_as(&kept);
-                self.place_given(key, kept, event, home);
+                self.place_given(key, kept.clone(), event, home);
                 (current, settled) =
-                    (self.state.records.get(key), Settled::Journaled { record: None, loser: mine.clone() });
+                    (self.state.records.get(key), Settled::Journaled { record: Some(kept), loser: mine.clone() });
             }
+            let settled = self.keeping_user_change(key, settled);
             tally.count(&settled);
             if matches!(settled, Settled::Journaled { .. }) {
                 let (mine, theirs) = (Side::of(mine), current.as_deref().map(Side::of));
