@@ -52,7 +52,8 @@ impl User {
         self.ask(site, "POST", "/logout", "{}").map(drop)
     }
 
-    pub(super) fn expect_no_session(&mut self) {
+    /// Notes that the session has ended without a logout.
+    pub fn expect_no_session(&mut self) {
         self.is_logged_in = false;
     }
 

@@ -102,7 +102,7 @@ enum Act {
         /// Session id
         id: String,
     },
-    /// Clean up after a session flood: delete sessions that have no user, were saved once and never used again
+    /// Clean up after a session flood: delete sessions that have no user and were used only in their first 2 seconds
     ///
     /// This affects only sessions whose home is the contacted region. The command prints their number first.
     Prune(prune::PruneArgs),

@@ -206,7 +206,7 @@ declare! {
         get_erasure(body: EraseUser) -> Erasure | 404 | 409
             = POST "/v1/sessions/erasure", OPERATOR, UNAUDITED, erasure::show;
         /// Delete unused anonymous sessions. Deletes strings and hashes with an idle timeout whose home is this region, that have no user,
-        /// and that were saved once and never used again.
+        /// and that were used only in their first 2 seconds.
         prune_sessions(body: Prune) -> Pruned | 404
             = POST "/v1/sessions/prune", OPERATOR, writes("session.prune").paged(), prune::prune;
     }

@@ -1,8 +1,9 @@
-//! Ends the sessions that a flood has left behind: those of nobody, which were saved once and never used again.
+//! Ends the sessions that a flood has left behind: those of nobody, which were used by one request only.
 
 use super::{Answer, Body, Node, scan::Scan};
 use crate::api::{Prune, Pruned};
 use axum::Json;
+use sojourn_cluster::backend::USER_SESSIONS_SINCE;
 use sojourn_core::{
     Command, Key, Op, Outcome,
     query::{Filter, Line, View},
@@ -11,10 +12,15 @@ use sojourn_core::{
 /// How many sessions one request looks at.
 const AT_ONCE: u64 = 1_000;
 
+/// Use within this time of a session's creation is its first request. Many libraries write a new session several times.
+const FIRST_REQUEST_MS: u64 = 2_000;
+
 pub async fn prune(node: Node, Body(body): Body<Prune>) -> Answer<Pruned> {
     let Prune { namespace, begun_within_ms, pattern, dry_run, from } = body;
     let namespace = node.namespace(&namespace)?;
-    let filter = Filter { pattern: pattern.map(|pattern| pattern.into_bytes().into()), ..Filter::default() };
+    let shows_last_use = node.backend.written_format() >= USER_SESSIONS_SINCE;
+    let filter =
+        Filter { shows_last_use, pattern: pattern.map(|pattern| pattern.into_bytes().into()), ..Filter::default() };
     let scan = Scan::new(&node, namespace.id, filter);
     let Some(place) = from.or(scan.first()) else { return Ok(Json(Pruned::default())) };
     let (lines, next) = scan.page(place, AT_ONCE).await?;
@@ -47,6 +53,6 @@ fn has_user(view: &View) -> bool {
 fn is_unused(view: &View) -> bool {
     let is_session =
         matches!(view.kind, sojourn_core::Kind::String | sojourn_core::Kind::Hash) && view.idle_timeout_ms > 0;
-    let is_extended = view.idle_deadline > view.written.saturating_add(view.idle_timeout_ms);
-    is_session && !has_user(view) && view.written == view.incarnation.stamp && !is_extended
+    let last_use = view.written.max(view.idle_deadline.saturating_sub(view.idle_timeout_ms));
+    is_session && !has_user(view) && last_use <= view.incarnation.stamp + FIRST_REQUEST_MS
 }

@@ -34,7 +34,7 @@ pub async fn run(client: &Client, namespace: String, args: PruneArgs) -> anyhow:
         Prune { namespace: namespace.clone(), begun_within_ms: begun_within, pattern, dry_run: true, from: None };
     let Pruned { sessions, with_user, .. } = all(client, prune.clone()).await?;
     let mut foreseen = format!(
-        "Found {} in {namespace} created within the last {}, without a user, saved once and never used again.\n",
+        "Found {} in {namespace} created within the last {}, without a user, used only in their first 2 seconds.\n",
         counted(sessions, "session"),
         show_duration(begun_within)
     );

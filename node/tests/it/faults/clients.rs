@@ -136,6 +136,8 @@ fn sessions_flood_in(ward: &Ward) {
     let login = format!("AUTH crawler {token}\r\n");
     let _flood = Visits::begin(ward.world.base_port + 1, &login, |visit| format!("SET visit:{visit} {{}} EX 3600\r\n"));
     let said = ward.named(("warning", "flood"), " Most saves come from user crawler at 127.0.0.1 (");
+    // Earlier use would count as part of the request that created them.
+    thread::sleep(std::time::Duration::from_millis(2_100));
     assert_eq!(
         [ask(ward, &["EXPIRE", "guest", "3600"]), ask(ward, &["SET", "buyer", r#"{"cart":1}"#, "KEEPTTL"])],
         [":1", "+OK"]
