@@ -269,6 +269,12 @@ groups:
         annotations:
           summary: "{{ $labels.about }} has high CPU usage and needs more nodes"
           runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/latency.md
+      - alert: SojournOverloaded
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="overload"})
+        for: 30s
+        annotations:
+          summary: "requests are refused because of overload ({{ $labels.about }})"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/overload.md
       - alert: SojournNamespaceFull
         expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="namespace_full"})
         for: 0s

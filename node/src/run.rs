@@ -67,6 +67,9 @@ const READING: &str = "loading its log and state";
 /// noticed the restart.
 const LOADING_WAIT_MAX: Duration = Duration::from_secs(5);
 
+/// Pools grow all at once in a spike, and a connection beyond the backlog waits a second for its retransmission.
+const LISTEN_BACKLOG: i32 = 4_096;
+
 /// How long a corrupt node may take to stop in order before it restarts.
 const CORRUPT_STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -169,7 +172,10 @@ impl Listeners {
 }
 
 async fn bind(key: &str, address: SocketAddr) -> anyhow::Result<TcpListener> {
-    TcpListener::bind(address).await.with_context(|| {
+    let listener = TcpListener::bind(address).await;
+    // Listening again changes only the backlog.
+    let widen = |listener| Ok(rustix::net::listen(&listener, LISTEN_BACKLOG).map(|()| listener)?);
+    listener.and_then(widen).with_context(|| {
         format!("cannot listen on {address}: check whether another process uses it, or change `{key}`")
     })
 }
@@ -382,6 +388,7 @@ impl Running {
         let grpc = sojourn_grpc::serve(listeners.grpc, (api, gatekeeper.clone()), options, closing.clone());
         let options = RespOptions {
             clients_max: shares.resp,
+            buffer_bytes_max: usize::try_from(config.total_memory_bytes() / 10).unwrap_or(1 << 30),
             cluster: config.resp_cluster,
             proxied: config.resp_proxy,
             primaries: config.resp_primaries.clone(),

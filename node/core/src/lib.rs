@@ -5,6 +5,7 @@
 //! changes sessions: `State::apply`.
 
 pub mod access;
+pub mod admission;
 pub mod answer_room;
 pub mod change_feed;
 pub mod change_stream;

@@ -8,6 +8,7 @@ use sojourn_consensus::certificates::Protocol;
 use sojourn_core::{
     NamespaceId,
     access::{Right, Role},
+    admission::{CROWD_REQUESTS, Priority, TURN_COST_MAX},
     policy::Namespace,
     region::RegionState,
 };
@@ -94,6 +95,24 @@ where
 }
 
 impl Door {
+    /// Waits for admission. A call that its client cancels leaves the queue.
+    async fn admit(&self, entered: &Authenticated, name: &str) -> Result<(), Failure> {
+        let (scheduler, Some(priority)) = (self.api.scheduler(), priority(name)) else { return Ok(()) };
+        let cost = if priority == Priority::Bulk { TURN_COST_MAX } else { 1 };
+        if scheduler.try_admit(entered.namespace, cost) {
+            return Ok(());
+        }
+        let queued = scheduler.admit(entered.namespace, priority, cost);
+        let admitted = Box::pin(tokio::time::timeout(entered.time_left().min(QUEUED_MAX), queued)).await;
+        if admitted.map_err(|_| Failure::Deadline)? {
+            return Ok(());
+        }
+        if let Some(peer) = entered.peer {
+            self.gate.symptoms().callers.tally(peer, entered.user.clone(), entered.namespace).count_refused(priority);
+        }
+        Err(Failure::Overloaded { requests_max: CROWD_REQUESTS.into() })
+    }
+
     /// Lets a caller in, serves its call with `work`, and notes the call if that took long.
     async fn serve<T>(
         &self,
@@ -106,11 +125,13 @@ impl Door {
         let answered = match Authenticated::enter(self, caller, name).await {
             Ok(entered) => {
                 namespace = Some(entered.namespace);
-                if let Some(peer) = entered.peer {
-                    let tally = self.gate.symptoms().callers.tally(peer, entered.user.clone(), entered.namespace);
-                    tally.count(u64::from(name == "Create"));
+                let callers = &self.gate.symptoms().callers;
+                let tally = entered.peer.map(|peer| callers.tally(peer, entered.user.clone(), entered.namespace));
+                tally.inspect(|tally| tally.count(u64::from(name == "Create")));
+                match self.admit(&entered, name).await {
+                    Ok(()) => work(entered).await,
+                    Err(failure) => Err(failure.into()),
                 }
-                work(entered).await
             }
             Err(status) => Err(status),
         };
@@ -256,6 +277,20 @@ async fn enter_namespace(door: &Door, region: &RegionState, caller: &Caller) -> 
     entered
 }
 
+/// Deduplication relies on a bound for a request's time in transit.
+const QUEUED_MAX: Duration = Duration::from_millis(sojourn_core::state::ON_THE_WAY_MS_MAX / 2);
+
+/// `None` for a call that reads no session itself, and does not queue.
+fn priority(call: &str) -> Option<Priority> {
+    match call {
+        "Topology" | "Watch" | PIPELINE => None,
+        "List" | "Count" => Some(Priority::Bulk),
+        "Create" => Some(Priority::New),
+        "Destroy" | "Revoke" | "EndUserSessions" | "Clear" => Some(Priority::Logout),
+        _ => Some(Priority::Existing),
+    }
+}
+
 /// The call that brings others, each of which is let in for itself.
 const PIPELINE: &str = "Pipeline";
 
@@ -280,7 +315,7 @@ async fn enter_as_user(
         let noted = peer.visitors.note(gate.connections(), &login.name, login.user.connections_max, Protocol::Grpc);
         noted.map_err(|error| Status::resource_exhausted(error.to_string()))?;
     }
-    if !gate.may_ask(&login) {
+    if !gate.may_ask(&login, || priority(call).unwrap_or(Priority::Existing)) {
         let most = login.user.requests_per_s_max;
         let text = format!("rate limit exceeded: user {} may send {most} requests per second to this node", login.name);
         return Err(Status::resource_exhausted(text));

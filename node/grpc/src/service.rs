@@ -10,6 +10,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use sojourn_cluster::api::{Api, NamespaceScope};
+use sojourn_core::admission::TURN_COST_MAX;
 use sojourn_gateway::audit::{Audit, Ending};
 use sojourn_proto::sessions::{
     Failure, IMPERSONATES_LABEL, Malformed,
@@ -186,9 +187,11 @@ impl Sessions for SessionsService {
         let call = List::try_from(request.into_inner()).map_err(Failure::from)?;
         let scope = entered.scope()?;
         let pages = self.api.list(&scope, call)?;
-        let stream = stream::unfold(pages, async |mut pages| {
+        let listing = (pages, self.api.scheduler().clone(), scope.id());
+        let stream = stream::unfold(listing, async |(mut pages, scheduler, namespace)| {
+            let _step = scheduler.pace_serially(namespace, TURN_COST_MAX).await;
             let page = pages.next().await?;
-            Some((page.map(v1::ListResponse::from).map_err(Status::from), pages))
+            Some((page.map(v1::ListResponse::from).map_err(Status::from), (pages, scheduler, namespace)))
         });
         Ok(Response::new(self.until_closed(stream)))
     }

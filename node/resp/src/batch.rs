@@ -179,9 +179,19 @@ impl Batch {
     /// Runs all commands and writes their replies.
     pub async fn flush(&mut self, server: &Arc<Server>, session: &mut Session, reply: &mut Reply) {
         if !self.is_empty() {
-            self.run_until(server, |batch| batch.unfinished == 0).await;
+            self.run_until(server, Self::is_done).await;
             self.write_replies(server, session, reply);
         }
+    }
+
+    /// Whether all commands have ended.
+    pub fn is_done(&self) -> bool {
+        self.unfinished == 0
+    }
+
+    /// Whether a command has yet to start, or takes several steps.
+    pub fn may_write_later(&self) -> bool {
+        self.waiting > 0 || self.load[1] > 0
     }
 
     /// Whether all commands have ended, or one is known to wait for another region.

@@ -12,7 +12,7 @@ use super::{
     session::{QUEUED_BYTES_MAX, QUEUED_COMMANDS_MAX, SelectedNamespace, Session},
     slow_log,
 };
-use sojourn_core::{Command, Key, Op, Outcome, Slot};
+use sojourn_core::{Command, Key, Op, Outcome, Slot, admission::Priority};
 use std::{sync::Arc, time::Instant};
 
 /// A command with everything that its handler needs.
@@ -215,8 +215,9 @@ pub fn check(call: &mut Call<'_>) -> Result<(), Error> {
         if !call.session.may_write && (spec.has(flag::WRITE) || commands::affects_others(spec)) {
             return Err(commands::no_permission(&login.name, spec));
         }
+        let priority = || crate::priority::of(call.server, call.session, spec, call.args).unwrap_or(Priority::Existing);
         // Each step was counted when it came, or with its script.
-        if !call.session.runs_steps && !call.server.gate.may_ask(login) {
+        if !call.session.runs_steps && !call.server.gate.may_ask(login, priority) {
             let most = login.user.requests_per_s_max;
             return Err(format!(
                 "ERR rate limit exceeded: user {} may send {most} requests per second to this node",

@@ -146,6 +146,11 @@ impl Client {
         self.waiting_bytes.fetch_sub(push.bytes(), Relaxed);
     }
 
+    /// The bytes of the pushes in its inbox.
+    pub fn unread_push_bytes(&self) -> usize {
+        self.waiting_bytes.load(Relaxed)
+    }
+
     /// Sets the connection's task, which [`Client::kill`] aborts.
     pub fn runs_in(&self, task: AbortHandle) {
         // Called once, by the code that spawns the task.

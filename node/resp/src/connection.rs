@@ -8,9 +8,13 @@
 //! does not fit into them is read to its end before the region is asked, so it waits for the region once and not for each
 //! piece.
 
+mod admission;
+mod backlog;
+
 use super::{
     args::Args,
     batch::Batch,
+    buffers::SMALL_BYTES,
     call,
     clients::{Client, Push},
     codec::{Parsed, Parser, ProtocolError, REQUEST_BYTES_MAX, TooLarge},
@@ -26,6 +30,7 @@ use super::{
     session::Session,
     slow_log,
 };
+use admission::{Turns, Verdict};
 use bytes::{Buf, BytesMut};
 use futures::FutureExt;
 use sojourn_cluster::backend::failover_wait::FailoverWait;
@@ -83,6 +88,7 @@ pub struct Connection<S> {
     server: Arc<Server>,
     inbox: mpsc::UnboundedReceiver<Arc<Push>>,
     patience: Patience,
+    turns: Turns,
     failover: FailoverWait,
     /// Kept between requests: postponing a timer is cheaper than starting one.
     timer: Pin<Box<Sleep>>,
@@ -129,6 +135,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
             server,
             inbox,
             patience: Patience::default(),
+            turns: Turns::default(),
             failover: FailoverWait::default(),
             timer: Box::pin(sleep(GIVES_UP_AFTER)),
         }
@@ -169,6 +176,10 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
             if matches!(ran, Ok(Ran::All)) && self.read_on() {
                 continue;
             }
+            // Nobody waits for the batch any more.
+            if matches!(ran, Err(End::Quietly | End::Broken(_) | End::TooMuch)) {
+                return ran.map(drop);
+            }
             let left_over = self.input.len();
             let has_read_ahead = if ran.is_ok() && self.may_read_ahead() {
                 self.finish_or_read_ahead().await?
@@ -197,10 +208,32 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
             return Ok(Ran::All);
         }
         self.session.refresh(&self.server.backend.region());
-        let now = Instant::now();
+        let mut now = Instant::now();
         while !self.session.closing {
             let known = self.session.namespace.is_some();
-            let parsed = self.parser.parse(&self.input, known).map_err(End::Protocol)?;
+            let mut parsed = self.parser.parse(&self.input, known).map_err(End::Protocol)?;
+            if let Parsed::Request(bytes) = parsed
+                && let args = self.parser.args(&self.input)
+                && !args.is_empty()
+            {
+                if self.batch.may_cross_regions() && (self.batch.is_full() || runs_alone(args, &self.session)) {
+                    return Ok(Ran::Some);
+                }
+                match self.admit(bytes) {
+                    Verdict::Run => {}
+                    Verdict::Refused { should_yield } => {
+                        parsed = Parsed::Skipped(bytes);
+                        if should_yield {
+                            tokio::task::yield_now().await;
+                        }
+                    }
+                    Verdict::Queue(demand) => {
+                        Box::pin(self.queue(demand, bytes)).await?;
+                        now = Instant::now();
+                        continue;
+                    }
+                }
+            }
             let mut run = Run {
                 server: &self.server,
                 session: &mut self.session,
@@ -221,9 +254,6 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
                 Parsed::Request(bytes) => {
                     let args = self.parser.args(&self.input);
                     if !args.is_empty() {
-                        if run.batch.may_cross_regions() && (run.batch.is_full() || runs_alone(args, run.session)) {
-                            return Ok(Ran::Some);
-                        }
                         let (mut queued, mut queued_at) = (BytesMut::new(), None);
                         let watch = async {
                             Box::pin(until_queued(&mut self.stream, &mut queued)).await;
@@ -252,6 +282,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
                 }
             };
             self.input.advance(bytes);
+            self.turns.advance(bytes);
             self.patience.renew();
             if self.reply.len() >= WRITE_BYTES {
                 if is_ahead {
@@ -392,9 +423,14 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
         let Self { stream, input, batch, reply, session, server, .. } = self;
         // Who is not logged in has little to ask.
         let input_max = if session.namespace.is_some() { REQUEST_BYTES_MAX } else { 0 };
+        let (mut charge, buffers, client) = (None, &server.buffers, &session.client);
+        let on_blocked = move |bytes| {
+            charge.take();
+            charge.replace(buffers.charge_blocked(client, bytes));
+        };
         tokio::select! {
             biased;
-            sent = send(stream, reply.as_bytes(), (input, input_max), &server.stats.bytes_in) => sent?,
+            sent = send(stream, reply.as_bytes(), (input, input_max), &server.stats.bytes_in, on_blocked) => sent?,
             // Commands in flight may hold up other clients, so they go on while this one does not read.
             () = batch.run_until(server, |_| false) => {}
         }
@@ -407,9 +443,15 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
     async fn wait(&mut self) -> Result<(), End> {
         self.make_room();
         let (is_known, bytes) = (self.session.namespace.is_some(), self.input.len());
+        self.turns.end();
+        let held = bytes + self.session.transaction.as_ref().map_or(0, |transaction| transaction.bytes);
+        let read = async {
+            let _charge = (held >= SMALL_BYTES).then(|| self.server.buffers.charge_blocked(&self.session.client, held));
+            self.stream.read_buf(&mut self.input).await
+        };
         tokio::select! {
             biased;
-            read = self.stream.read_buf(&mut self.input) => match read? {
+            read = read => match read? {
                 0 => Err(End::Quietly),
                 bytes => {
                     self.is_filled = self.input.len() == self.input.capacity();

@@ -57,6 +57,9 @@ pub const NO_PERMISSION: Error = Error::new(
 /// The reply is longer than [`REPLY_BYTES_MAX`](super::reply::REPLY_BYTES_MAX).
 pub const REPLY_TOO_LONG: Error = Error::new("ERR the reply exceeds the client output buffer limit");
 
+/// Admission control has refused the command.
+pub const OVERLOADED: Error = Error::new("TRYAGAIN overloaded: command not executed; retry with backoff");
+
 /// The bytes of an unknown command's arguments that the error repeats.
 const PREVIEW_BYTES_MAX: usize = 128;
 

@@ -19,6 +19,7 @@
 
 pub mod args;
 pub mod batch;
+mod buffers;
 pub mod call;
 mod chunks;
 pub mod clients;
@@ -39,6 +40,7 @@ mod namespace_policy;
 mod patience;
 mod pauses;
 mod primary;
+mod priority;
 pub mod programs;
 mod proxy_protocol;
 mod pushes;

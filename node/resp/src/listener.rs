@@ -61,6 +61,7 @@ async fn accept_all(
             () = &mut shutdown => break,
             _ = looks.tick() => {
                 server.pauses.look();
+                server.buffers.sweep();
                 server.primary.look(&server);
             }
             Some(_) = connections.join_next(), if !connections.is_empty() => {}

@@ -19,6 +19,7 @@ pub fn register(server: &Arc<Server>, registry: &Registry) -> prometheus::Result
 struct Figures {
     server: Weak<Server>,
     open: IntGauge,
+    buffered: IntGauge,
     connections: IntCounterVec,
     commands: IntCounter,
     bytes: IntCounterVec,
@@ -36,11 +37,12 @@ impl Figures {
         Ok(Self {
             server,
             open: IntGauge::new("resp_connections", "Open Redis client connections.")?,
+            buffered: IntGauge::new("resp_buffer_bytes", "Memory in unread replies and unprocessed requests.")?,
             connections: vec(
                 "resp_connections_total",
                 "result",
-                "Redis client connections by result: accepted, rejected, or cut (closed for exceeding the output \
-                 limit).",
+                "Redis client connections by result: accepted, rejected, cut (closed for exceeding the output \
+                 limit), or evicted (stalled while client buffers were full).",
             )?,
             commands: IntCounter::new("resp_commands_total", "Redis commands processed.")?,
             bytes: vec("resp_bytes_total", "direction", "Bytes received from and sent to Redis clients.")?,
@@ -68,10 +70,11 @@ impl Figures {
         })
     }
 
-    fn parts(&self) -> [&dyn Collector; 10] {
+    fn parts(&self) -> [&dyn Collector; 11] {
         let Self {
             server: _,
             open,
+            buffered,
             connections,
             commands,
             bytes,
@@ -82,12 +85,13 @@ impl Figures {
             blocked,
             blocked_time,
         } = self;
-        [open, connections, commands, bytes, reads, large, crossed, overwritten, blocked, blocked_time]
+        [open, buffered, connections, commands, bytes, reads, large, crossed, overwritten, blocked, blocked_time]
     }
 
     fn take(&self, server: &Server) {
         let (stats, saves) = (&server.stats, &server.saves);
         self.open.set(i64::try_from(server.clients.count()).unwrap_or(i64::MAX));
+        self.buffered.set(i64::try_from(server.buffers.bytes()).unwrap_or(i64::MAX));
         raise(&self.blocked, &stats.blocked_replies);
         self.blocked_time.inc_by((stats.blocked_ms.total() as f64 / 1e3 - self.blocked_time.get()).max(0.0));
         raise(&self.commands, &stats.commands);
@@ -96,6 +100,7 @@ impl Figures {
             (&self.connections, "accepted", &stats.connections),
             (&self.connections, "rejected", &stats.rejected),
             (&self.connections, "cut", &stats.cut_unread),
+            (&self.connections, "evicted", &server.buffers.evicted),
             (&self.bytes, "in", &stats.bytes_in),
             (&self.bytes, "out", &stats.bytes_out),
             (&self.reads, "hit", &stats.hits),

@@ -10,7 +10,7 @@ use super::{
     command_plan::Plan,
     command_table::{Spec, flag},
     commands,
-    error::Error,
+    error::{Error, OVERLOADED},
     namespace_policy,
     reply::Reply,
     server::Server,
@@ -20,7 +20,7 @@ use super::{
     transaction,
 };
 use sojourn_cluster::api::Horizon;
-use sojourn_core::Key;
+use sojourn_core::{Key, admission::Priority};
 use std::{collections::BTreeSet, sync::Arc, time::Instant};
 
 /// The parts of a connection that are needed to run requests.
@@ -126,6 +126,16 @@ impl Run<'_> {
         let silent = self.take_silence();
         call::break_transaction(self.session);
         self.fail(CommandInfo { spec: commands::unknown(), silent, words: 0, bytes: 0 }, error);
+    }
+
+    /// Refuses a request because of overload. In a transaction, that can only be its `EXEC`.
+    pub fn shed(&mut self, priority: Priority) {
+        self.session.count_refused(&self.server.gate.symptoms().callers, priority);
+        if self.session.transaction.is_none() {
+            return self.refuse(OVERLOADED);
+        }
+        self.session.end_transaction();
+        self.refuse(format!("EXECABORT Transaction discarded because of: {}", OVERLOADED.0).into());
     }
 
     /// Runs a command's handler. A reply that is ready at once is staged if the replies of earlier commands are still

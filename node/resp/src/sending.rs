@@ -17,6 +17,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 const AT_ONCE: usize = 64 << 10;
 
 /// Sends `replies`. Until all of them are taken, requests gather in `input`, up to about `input_max` bytes. `bytes_in` counts them.
+/// `on_blocked` gets the size of both whenever the client has made progress and has to be waited for.
 ///
 /// # Errors
 /// The connection is broken.
@@ -25,8 +26,10 @@ pub async fn send(
     replies: &[u8],
     (input, input_max): (&mut BytesMut, usize),
     bytes_in: &Counter,
+    mut on_blocked: impl FnMut(usize),
 ) -> io::Result<()> {
     let (mut left, mut is_open) = (replies, true);
+    let mut reported = None;
     poll_fn(|cx| {
         let sent = poll_send(stream, &mut left, cx);
         while sent.is_pending() && is_open && input.len() < input_max {
@@ -39,6 +42,10 @@ pub async fn send(
                 Poll::Ready(Ok(_) | Err(_)) => is_open = false,
                 Poll::Pending => break,
             }
+        }
+        let progress = (left.len(), input.len());
+        if sent.is_pending() && reported.replace(progress) != Some(progress) {
+            on_blocked(replies.len() + input.len());
         }
         sent
     })
@@ -78,7 +85,7 @@ mod tests {
         });
         let (mut input, bytes_in) = (BytesMut::new(), Counter::default());
         let replies = vec![b'r'; BYTES];
-        let sent = send(&mut near, &replies, (&mut input, usize::MAX), &bytes_in);
+        let sent = send(&mut near, &replies, (&mut input, usize::MAX), &bytes_in, |_| {});
         timeout(Duration::from_secs(60), sent).await.expect("neither waits for the other").expect("sent");
         assert_eq!((client.await.expect("it ends"), input.len()), (replies, BYTES));
         assert_eq!(bytes_in.total(), BYTES as u64);
@@ -89,9 +96,9 @@ mod tests {
         let (mut near, mut far) = duplex(10);
         far.write_all(b"requests").await.expect("room");
         let (mut input, bytes_in) = (BytesMut::new(), Counter::default());
-        assert!(send(&mut near, b"more than fits", (&mut input, 0), &bytes_in).now_or_never().is_none());
+        assert!(send(&mut near, b"more than fits", (&mut input, 0), &bytes_in, |_| {}).now_or_never().is_none());
         assert!(input.is_empty());
         drop(far);
-        assert!(send(&mut near, b"more", (&mut input, 0), &bytes_in).await.is_err());
+        assert!(send(&mut near, b"more", (&mut input, 0), &bytes_in, |_| {}).await.is_err());
     }
 }

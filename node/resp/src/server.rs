@@ -1,8 +1,8 @@
 //! The options of the Redis endpoint, and the state that its connections share.
 
 use super::{
-    chunks, clients::Clients, command_plan, error::Error, pauses::Pauses, primary::Primary, saves::Saves,
-    scripting::Loaded, stats::Stats, subscriptions::Hub,
+    buffers::Buffers, chunks, clients::Clients, command_plan, error::Error, pauses::Pauses, primary::Primary,
+    saves::Saves, scripting::Loaded, stats::Stats, subscriptions::Hub,
 };
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -30,6 +30,8 @@ use std::{
 pub struct RespOptions {
     /// The most connections. Further ones receive an error and are closed.
     pub clients_max: usize,
+    /// The memory for the unread replies and unprocessed requests of all connections.
+    pub buffer_bytes_max: usize,
     /// Whether to reply `-MOVED` for keys that another node leads, as cluster-aware clients expect. Otherwise every
     /// node serves every key.
     pub cluster: bool,
@@ -71,6 +73,7 @@ impl Default for RespOptions {
     fn default() -> Self {
         Self {
             clients_max: 20_000,
+            buffer_bytes_max: 1 << 30,
             cluster: false,
             proxied: false,
             primaries: vec!["mymaster".to_owned()],
@@ -100,6 +103,8 @@ pub struct Server {
     pub stats: Stats,
     /// The open connections.
     pub clients: Clients,
+    /// The memory that they hold.
+    pub buffers: Buffers,
     /// Subscriptions.
     pub hub: Arc<Hub>,
     /// Checks logins.
@@ -130,6 +135,7 @@ impl Server {
         });
         let server = Arc::new(Self {
             backend,
+            buffers: Buffers::new(options.buffer_bytes_max),
             options,
             stats: Stats::default(),
             clients: Clients::default(),

@@ -13,6 +13,7 @@ use sojourn_consensus::certificates;
 use sojourn_core::{
     Key, NamespaceId, Rules, Version,
     access::{Right, Role},
+    admission::Priority,
     policy::{ConcurrentSaves, Namespace, Policy, Stay},
     region::{DEFAULT_NAMESPACE, RegionState},
 };
@@ -212,6 +213,12 @@ impl Session {
         self.tally.take_if(|(of, who, _)| (*of, who.as_ref()) != (namespace, user));
         let find = || (namespace, user.cloned(), callers.tally(self.client.peer.ip(), user.cloned(), namespace));
         self.tally.get_or_insert_with(find).2.count(saves);
+    }
+
+    /// Counts a request that was refused because of overload.
+    pub(super) fn count_refused(&mut self, callers: &Callers, priority: Priority) {
+        self.count(callers, 0);
+        self.tally.iter().for_each(|(.., tally)| tally.count_refused(priority));
     }
 
     /// Counts a reply that has waited behind an earlier command, unless that is no more than local work takes.

@@ -62,6 +62,7 @@ kinds! {
     SHARED_CONNECTION: "shared_connection", "clients";
     CROSS_SLOT_SCRIPT: "cross_slot_script", "clients";
     BUSY: "busy", "latency", "SojournBusy", "15m", "@ has high CPU usage and needs more nodes";
+    OVERLOAD: "overload", "overload", "SojournOverloaded", "30s", "requests are refused because of overload (@)";
     NAMESPACE_FULL: "namespace_full", "flood", "SojournNamespaceFull", "0s", "namespace @ is full or almost full";
     FLOOD: "flood", "flood", "SojournSessionFlood", "2m", "the number of @ is growing rapidly";
     GROWTH: "growth", "session-size", "SojournSessionsGrow", "10m", "the average size of the @ is unusually large";

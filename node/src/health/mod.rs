@@ -24,6 +24,7 @@ mod memory;
 mod migrations;
 mod namespaces;
 mod nodes;
+mod overload;
 mod regions;
 pub mod remedy;
 mod replicas;

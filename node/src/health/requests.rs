@@ -1,7 +1,7 @@
 //! Requests that get no answer, whatever the cause.
 
 use super::{
-    clients, disks, kinds, leaders, migrations, nodes, regions, remedy, settings,
+    clients, disks, kinds, leaders, migrations, nodes, overload, regions, remedy, settings,
     thresholds::Thresholds,
     topic::{Judge, by_stats, by_troubles},
 };
@@ -12,7 +12,14 @@ use sojourn_gateway::health::{Cause, Finding, Severity};
 const SECONDS: f64 = 10.0;
 
 pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
-    Some([failures(seen, thresholds)?, by_stats(seen, clients::cross_slot_script)?].concat())
+    Some(
+        [
+            failures(seen, thresholds)?,
+            by_stats(seen, overload::of_region)?,
+            by_stats(seen, clients::cross_slot_script)?,
+        ]
+        .concat(),
+    )
 }
 
 fn failures(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {

@@ -120,7 +120,7 @@ pub enum Failure {
     #[error("disk full on a quorum of replicas: writes are rejected until space is freed; reads still work")]
     DiskFull,
     /// The node has too many requests in progress.
-    #[error("the node is overloaded: it has reached its limit of {requests_max} in-flight requests; retry shortly")]
+    #[error("the node is overloaded: {requests_max} or more requests are waiting; retry with backoff")]
     Overloaded {
         /// The maximum number of requests.
         requests_max: u64,

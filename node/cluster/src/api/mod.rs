@@ -62,6 +62,11 @@ impl Api {
         self.backend.region()
     }
 
+    /// Decides when calls start.
+    pub fn scheduler(&self) -> &Arc<crate::backend::admit::scheduler::Scheduler> {
+        &self.backend.admission().scheduler
+    }
+
     /// The leaders of all shards, and the node's time.
     pub fn topology(&self) -> (Arc<Topology>, u64) {
         (self.backend.topology(), self.backend.now_ms())

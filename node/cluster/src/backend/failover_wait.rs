@@ -28,6 +28,7 @@ struct History {
     queued: Option<Instant>,
     gave_up: Option<Instant>,
     oldest_request: Option<Instant>,
+    held_since: Option<Instant>,
     is_overdue: bool,
     has_disconnected: bool,
     last_write: Option<(Key, Token)>,
@@ -63,8 +64,24 @@ impl FailoverWait {
     pub fn note_oldest_request(&self, arrived: Instant) {
         let mut history = self.0.lock();
         history.oldest_request = Some(arrived);
-        if history.last_delete < Some(arrived) && history.delayed_since().is_none() {
+        if history.last_delete < Some(arrived) && history.held_since.is_none() && history.delayed_since().is_none() {
             history.deleted.clear();
+        }
+    }
+
+    /// Sets since when admission control has held the requests that start next. It lets logouts overtake them.
+    pub fn set_held_since(&self, since: Option<Instant>) {
+        self.0.lock().held_since = since;
+    }
+
+    pub(crate) fn is_held(&self) -> bool {
+        self.0.lock().held_since.is_some()
+    }
+
+    /// Keeps requests that an outage has delayed marked as such through a wait for admission, which `began` then.
+    pub fn prolong_delay(&self, began: Instant) {
+        if let Some((_, last)) = self.0.lock().delayed.as_mut().filter(|(_, last)| began < *last + DELAYED_FOR) {
+            *last += began.max(*last).elapsed();
         }
     }
 
@@ -117,6 +134,7 @@ impl FailoverWait {
     pub fn note_idle(&self) {
         let mut history = self.0.lock();
         history.has_been_idle = true;
+        history.held_since = None;
         if history.delayed_since().is_none() {
             history.awaited.clear();
         }
@@ -145,7 +163,8 @@ impl FailoverWait {
         let may_be_delayed = |at: &Instant| {
             connectivity.is_cut_off() || connectivity == Connectivity::Recovering && at.elapsed() >= HICCUP
         };
-        behind_wait.or(history.oldest_request.filter(may_be_delayed)).map(|since| since.elapsed())
+        let by_outage = behind_wait.or(history.oldest_request.filter(may_be_delayed));
+        by_outage.into_iter().chain(history.held_since).min().map(|since| since.elapsed())
     }
 
     /// Whether a delayed request has concerned a session under `key`, and its client has had no chance to see another one there.

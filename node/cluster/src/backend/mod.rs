@@ -21,6 +21,7 @@ use sojourn_consensus::shard::Notice;
 use sojourn_core::{
     Answer, Command, Fields, Key, Kind, NamespaceId, NodeId, Outcome, Projection, Query, RegionId, ShardId, Slot,
     SlotTable, Stamp, View,
+    admission::Presence,
     control::ControlState,
     lease::Connectivity,
     query::{Filter, Line},
@@ -307,6 +308,11 @@ pub trait Backend: Send + Sync + 'static {
     /// What this node's replica says about a key, if it has a record. It may be out of date.
     fn hint(&self, _key: &Key) -> Option<Hint> {
         None
+    }
+
+    /// Whether a key exists, as far as this node can tell without asking another.
+    fn presence(&self, _key: &Key) -> Presence {
+        Presence::Unknown
     }
 
     /// Names who runs the programs that other regions send.

@@ -13,9 +13,11 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use sojourn_consensus::shard::Notice;
 use sojourn_core::{
-    Answer, Command, Fields, Key, Kind, NamespaceId, Outcome, RegionId, ShardId, Slot, Stamp,
+    Answer, Command, Fields, Key, Kind, Life, NamespaceId, Outcome, RegionId, ShardId, Slot, Stamp,
+    admission::Presence,
     control::ControlState,
     lease::Connectivity,
+    policy::Stay,
     query::Line,
     region::{RegionCommand, RegionOutcome, RegionState},
 };
@@ -48,6 +50,20 @@ impl Backend for Pipeline {
         let held = host.shards.get(host.agreed()?.slots.shard(key.slot()))?;
         held.group.machine().audit(|state| {
             state.record(key).map(|record| Hint { is_local: state.orders(key, &record), is_brief: record.is_brief() })
+        })
+    }
+
+    fn presence(&self, key: &Key) -> Presence {
+        let host = &self.codec.store.host;
+        let Some(region) = host.agreed() else { return Presence::Unknown };
+        let Some(held) = host.shards.get(region.slots.shard(key.slot())) else { return Presence::Unknown };
+        let policy = || region.namespaces.get(&key.namespace()).map(|namespace| &namespace.policy);
+        held.group.machine().audit(|state| match state.record(key) {
+            Some(record) => Presence::Present { expires: record.life == Life::Live && record.idle_timeout_ms > 0 },
+            None if policy().is_some_and(|it| it.stay == Stay::Area || it.moving.migration.is_some()) => {
+                Presence::Unknown
+            }
+            None => Presence::Absent,
         })
     }
 

@@ -58,7 +58,8 @@ impl Store {
         let route = Arc::new(ShardRouter::new(host.clone(), propose.clone(), request_ids, codec));
         let migration = Arc::new(MigrationRouter::new(host.clone(), route.clone()));
         let pubsub = Arc::new(PubSub::new(host.clone()));
-        Self { host, admit: Arc::default(), migration, route, propose, pubsub, programs: Arc::default(), metadata }
+        let admit = Arc::new(Admission::new(route.backpressure.scheduler.clone()));
+        Self { host, admit, migration, route, propose, pubsub, programs: Arc::default(), metadata }
     }
 
     pub(crate) fn serve(&self, handlers: &mut Handlers) {

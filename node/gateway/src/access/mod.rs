@@ -20,6 +20,7 @@ use sojourn_consensus::trace;
 use sojourn_core::{
     Stamp,
     access::{Right, Role, User, Users},
+    admission::Priority,
     policy::Namespace,
 };
 use std::{net::IpAddr, sync::Arc, time::Duration};
@@ -166,9 +167,9 @@ impl Gatekeeper {
     }
 
     /// Whether a user may make a further request now, as far as this node knows of the others.
-    pub fn may_ask(&self, login: &Login) -> bool {
+    pub fn may_ask(&self, login: &Login, priority: impl FnOnce() -> Priority) -> bool {
         let most = login.user.requests_per_s_max;
-        most == 0 || self.rates.take(&login.name, most)
+        most == 0 || self.rates.take(&login.name, most, Priority::New) || self.rates.take(&login.name, most, priority())
     }
 
     /// Whether a caller from this address needs no login.

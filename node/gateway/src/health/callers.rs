@@ -2,7 +2,7 @@
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use sojourn_core::{NamespaceId, region::RegionState};
+use sojourn_core::{NamespaceId, admission::Priority, region::RegionState};
 use std::{
     collections::{HashMap, VecDeque},
     net::IpAddr,
@@ -41,6 +41,10 @@ pub struct CallerLoad {
     pub blocked_per_s: f64,
     /// The sum of those waits, in ms per second.
     pub blocked_ms_per_s: f64,
+    /// Rate of requests refused because of overload.
+    pub refused_per_s: f64,
+    /// The part of that rate that concerned existing sessions.
+    pub refused_existing_per_s: f64,
 }
 
 /// The callers of a node.
@@ -52,14 +56,21 @@ type Who = (IpAddr, Option<Arc<str>>, NamespaceId);
 #[derive(Default)]
 struct Counted {
     tally: Arc<Tally>,
-    samples: VecDeque<(Instant, [u64; 4])>,
+    samples: VecDeque<(Instant, [u64; 6])>,
 }
 
-/// The requests of a caller, its saves, its blocked replies and their waits. Connections keep it, so that they need not look for it.
+/// The requests of a caller, its saves, its blocked replies and their waits, and its refusals.
+/// Connections keep it, so that they need not look for it.
 #[derive(Debug, Default)]
-pub struct Tally([AtomicU64; 4]);
+pub struct Tally([AtomicU64; 6]);
 
 impl Tally {
+    /// Counts a refusal because of overload.
+    pub fn count_refused(&self, priority: Priority) {
+        self.0[4].fetch_add(1, Relaxed);
+        self.0[5].fetch_add((priority >= Priority::Existing).into(), Relaxed);
+    }
+
     /// Counts a reply that has waited so long behind another command.
     pub fn count_blocked(&self, ms: u64) {
         self.0[2].fetch_add(1, Relaxed);
@@ -82,7 +93,7 @@ impl Callers {
         if callers.len() >= CALLERS_MAX && !callers.contains_key(&who) {
             return Arc::default();
         }
-        let new = || Counted { samples: [(Instant::now(), [0; 4])].into(), ..Counted::default() };
+        let new = || Counted { samples: [(Instant::now(), [0; 6])].into(), ..Counted::default() };
         callers.entry(who).or_insert_with(new).tally.clone()
     }
 
@@ -107,6 +118,8 @@ impl Callers {
                 saves_per_s: rate(1).ceil(),
                 blocked_per_s: (10.0 * rate(2)).round() / 10.0,
                 blocked_ms_per_s: rate(3).floor(),
+                refused_per_s: rate(4).ceil(),
+                refused_existing_per_s: rate(5).ceil(),
             }));
             connections > 0 || counts != before
         });
@@ -116,7 +129,7 @@ impl Callers {
 
 impl CallerLoad {
     /// Adds up what the same callers ask of several nodes. Of these it keeps `count` who ask most, in that order, who saves most
-    /// and who is blocked most.
+    /// and who is blocked or refused most.
     pub fn busiest<'a>(loads: impl Iterator<Item = &'a Self>, count: usize) -> Vec<Self> {
         let mut sums = std::collections::BTreeMap::<_, Self>::new();
         for load in loads {
@@ -126,13 +139,16 @@ impl CallerLoad {
                 sum.saves_per_s += load.saves_per_s;
                 sum.blocked_per_s += load.blocked_per_s;
                 sum.blocked_ms_per_s += load.blocked_ms_per_s;
+                sum.refused_per_s += load.refused_per_s;
+                sum.refused_existing_per_s += load.refused_existing_per_s;
             };
             sums.entry((&load.address, &load.user, &load.namespace)).and_modify(add).or_insert_with(|| load.clone());
         }
         let mut sums: Vec<Self> = sums.into_values().collect();
         sums.sort_by(|one, other| other.per_s.total_cmp(&one.per_s));
         let mut others = sums.split_off(count.min(sums.len()));
-        let rates: [fn(&Self) -> f64; 2] = [|load| load.saves_per_s, |load| load.blocked_per_s];
+        let rates: [fn(&Self) -> f64; 3] =
+            [|load| load.saves_per_s, |load| load.blocked_per_s, |load| load.refused_per_s];
         for rate in rates {
             others.sort_by(|one, other| rate(one).total_cmp(&rate(other)));
             sums.extend(others.pop_if(|load| rate(load) > 0.0));

@@ -1,5 +1,6 @@
 //! Metrics for Prometheus: counts and durations of operations, and the node's state at the time of the scrape.
 
+mod admission;
 mod control;
 mod controllers;
 mod links;
@@ -85,6 +86,7 @@ impl Metrics {
             findings.with_label_values(&[&finding.kind, finding.severity.name(), &finding.about]).set(1);
         }
         node::measure(&make, &self.totals, Some(&self.node))?;
+        admission::measure(&make, &self.node.store)?;
         controllers::measure(&make, &self.node.controllers.health())?;
         links::measure(&make, &self.node, self.abroad.as_ref())?;
         if let Some(abroad) = &self.abroad {

@@ -15,8 +15,10 @@ use crate::{
 };
 use sojourn_cluster::backend::asking;
 use sojourn_core::{
-    Kind, NamespaceId, Projection, glob,
-    query::{Cursor, Filter, Line},
+    Kind, NamespaceId, Projection,
+    admission::TURN_COST_MAX,
+    glob,
+    query::{self, Cursor, Filter, Line},
     state::decode_score,
 };
 use std::sync::Arc;
@@ -132,7 +134,7 @@ async fn page(
     count: u64,
 ) -> Result<(Vec<Line>, Option<Cursor>), Error> {
     let mut lines: Vec<Line> = Vec::new();
-    let mut next = Some(from);
+    let (mut next, mut examined) = (Some(from), 0);
     for _ in 0..READS_MAX {
         let Some(from) = next else { break };
         let left = count.saturating_sub(lines.len() as u64).min(PAGE_COUNT_MAX);
@@ -147,14 +149,18 @@ async fn page(
             next = after;
             continue;
         }
+        let _step = server.backend.admission().scheduler.pace_serially(namespace, TURN_COST_MAX).await;
         let scanned = asking::scan_run(&*server.backend, (shard, last), (namespace, filter.clone()), from, left);
         let Some((found, onward)) = scanned.await? else { continue };
         let is_short = (found.len() as u64) < left;
         lines.extend(found);
         next = onward;
-        // The shard has looked at many sessions that do not match. Those that do are a page, if there are any.
-        if next != after && is_short && !lines.is_empty() {
-            break;
+        // The shard has looked at many sessions that do not match. As in Redis, `COUNT` bounds that work, so a page may be empty.
+        if next != after && is_short {
+            examined += query::PAGE_COUNT_MAX;
+            if !lines.is_empty() || examined >= count {
+                break;
+            }
         }
     }
     Ok((lines, next))
@@ -165,9 +171,10 @@ fn keys(call: &mut Call<'_>) -> Planned {
     let pattern = Some(call.args.at(1)).filter(|pattern| *pattern != b"*").map(Into::into);
     let filter = Filter { pattern, ..Filter::default() };
     Ok(Plan::task(async move {
-        let mut found = Reply::default();
+        let (mut found, mut permit) = (Reply::default(), None);
         let (mut next, mut count) = (Some(Cursor::default()), 0);
         while let Some(from) = next {
+            server.buffers.grow(found.len(), &mut permit).await;
             let (lines, after) = page(&server, namespace, &filter, from, PAGE_COUNT_MAX).await?;
             count += lines.len();
             lines.iter().for_each(|line| found.bulk(&line.id));

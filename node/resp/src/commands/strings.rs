@@ -232,7 +232,10 @@ fn mget(call: &mut Call<'_>) -> Planned {
     let (server, mut values) = (Arc::clone(call.server), Reply::new(call.session.protocol));
     Ok(Plan::task(async move {
         values.array(keys.len());
+        let mut permit = None;
         for keys in keys.chunks(READS_MAX) {
+            server.buffers.grow(values.len(), &mut permit).await;
+            server.backend.admission().scheduler.pace(keys[0].namespace(), keys.len() as u32).await;
             for view in server.views(keys, &Projection::Whole).await {
                 tell_string_or_null(&mut values, notes.add(view?));
             }

@@ -51,7 +51,9 @@ async fn evaluate(
     let mut commands = Commands::new(Arc::clone(&server), session.of_script(), draft, None);
     commands.is_remote = true;
     let (replies, (changes, messages)) =
-        on_own_thread(&server, move || Some((run(&mut commands, &requests)?, commands.end()))).await.ok()??;
+        on_own_thread(&server, namespace.id, false, move || Some((run(&mut commands, &requests)?, commands.end())))
+            .await
+            .ok()??;
     let mut steps = changes.steps;
     let creating = steps
         .iter()

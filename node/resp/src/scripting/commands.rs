@@ -1,6 +1,6 @@
 //! What scripts call: the commands of clients, applied to a [`Draft`].
 
-use super::{Script, interpreters::Ended};
+use super::{Script, interpreters::Ended, slots::without_slot};
 use crate::{
     args::{Args, OwnedArgs},
     call::{self, Call},
@@ -15,7 +15,7 @@ use crate::{
 };
 use bytes::Bytes;
 use sojourn_cluster::{
-    backend::{Read, Topology},
+    backend::{Read, Topology, failover_wait::FailoverWait},
     drafting::{Changes, Draft},
 };
 use sojourn_core::{Command, Key, NamespaceId, Projection, ShardId, Slot};
@@ -58,6 +58,8 @@ pub struct Commands {
     pub is_remote: bool,
     server: Arc<Server>,
     runtime: Handle,
+    /// That of the client's connection, whose task-local does not reach the script's thread.
+    failover: Option<FailoverWait>,
     topology: Arc<Topology>,
     /// The sessions that the client has named for the present script.
     declared: Vec<Key>,
@@ -83,6 +85,7 @@ impl Commands {
             session,
             server,
             runtime: Handle::current(),
+            failover: FailoverWait::current(),
             declared: Vec::new(),
             shard: beside.map(|key| topology.shard_of(key)),
             topology,
@@ -191,7 +194,7 @@ impl Commands {
             }
             // `KEYS` and the like see the namespace as it is, without what the script has changed.
             Plan::Task(task) if is_of_all && spec.has(flag::READONLY) => {
-                let finish = self.runtime.block_on(task)?;
+                let finish = self.wait_for(task)?;
                 finish(&mut self.session, reply)
             }
             Plan::Task(_) if is_of_all => Err(not_allowed(spec)),
@@ -227,7 +230,7 @@ impl Commands {
             self.fetch(reads.iter().filter_map(|read| read.query.key()).collect())?;
             reads.iter().map(|read| Ok(self.draft.read(&read.query))).collect()
         } else {
-            self.runtime.block_on(server.backend.read(reads))
+            self.wait_for(server.backend.read(reads))
         };
         reply_from_reads(&server.stats, reply, answers.into_iter(), count, on)
     }
@@ -253,7 +256,7 @@ impl Commands {
             return self
                 .refuse(format!("ERR a script can use at most {SESSIONS_MAX} keys; nothing was written").into());
         }
-        let views = self.runtime.block_on(self.server.views(&lacking, &Projection::Whole));
+        let views = self.wait_for(self.server.views(&lacking, &Projection::Whole));
         for (key, view) in lacking.into_iter().zip(views) {
             let view = view.or_else(|unavailable| self.refuse(unavailable))?;
             self.read_bytes += view.as_ref().map_or(0, |view| view.bytes);
@@ -264,6 +267,13 @@ impl Commands {
                 .refuse(format!("ERR a script can read at most {READ_BYTES_MAX} bytes; nothing was written").into());
         }
         Ok(())
+    }
+
+    fn wait_for<T>(&self, read: impl Future<Output = T>) -> T {
+        without_slot(|| match &self.failover {
+            Some(connection) => self.runtime.block_on(connection.scope(read)),
+            None => self.runtime.block_on(read),
+        })
     }
 
     fn refuse<T>(&mut self, error: Error) -> Result<T, Error> {

@@ -168,7 +168,7 @@ impl Interpreter {
 /// Ends the script when its time is over. It may catch that error; then the next instruction raises it again.
 fn look_after(lua: &Lua, watch: &Arc<Watch>, instructions: u32) -> Result<()> {
     let (watch, triggers) = (Arc::clone(watch), HookTriggers::new().every_nth_instruction(instructions));
-    lua.set_global_hook(triggers, move |lua, _| match watch.reason() {
+    lua.set_global_hook(triggers, move |lua, _| match watch.checkpoint() {
         None => Ok(VmState::Continue),
         Some(reason) => {
             if instructions > 1 {

@@ -3,7 +3,7 @@
 //! An interpreter is kept for the next script of the same application, because making one takes longer than most scripts
 //! do. Applications never share one.
 
-use super::{Script, Source, commands::Commands, interpreter::Interpreter};
+use super::{Script, Source, commands::Commands, interpreter::Interpreter, slots};
 use crate::{error::Error, reply::Reply};
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
@@ -19,8 +19,11 @@ use std::{
 /// How long a script may compute.
 const CPU_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// How long it may run, whatever it waits for: sessions that it reads, or a processor.
+/// How long it may run.
 const TIME_MAX: Duration = Duration::from_secs(5);
+
+/// How long it may wait for reads and for its turn besides: enough for a failover.
+const WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// The most interpreters that are kept for later.
 const IDLE_MAX: usize = 16;
@@ -42,6 +45,12 @@ impl Watch {
         Self { began: Instant::now(), used: cpu_time(), killed: AtomicBool::new(false) }
     }
 
+    /// Lets other long scripts run, and then returns [`Self::reason`].
+    pub fn checkpoint(&self) -> Option<Error> {
+        slots::take_turns(cpu_time().saturating_sub(self.used));
+        self.reason()
+    }
+
     /// Why the script has to end now, if it has to.
     pub fn reason(&self) -> Option<Error> {
         if self.killed.load(Relaxed) {
@@ -49,7 +58,7 @@ impl Watch {
         }
         let has_computed = cpu_time().saturating_sub(self.used) > CPU_TIME_MAX;
         let most = if has_computed { CPU_TIME_MAX } else { TIME_MAX };
-        let is_over = has_computed || self.began.elapsed() > TIME_MAX;
+        let is_over = has_computed || self.began.elapsed() > TIME_MAX + slots::waited().min(WAIT_MAX);
         is_over.then(|| format!("ERR the script ran longer than {most:?}; nothing was written").into())
     }
 }

@@ -3,6 +3,7 @@
 use super::{
     interpreters::Interpreters,
     known::{self, Script},
+    slots::Slots,
 };
 use crate::{batch::Class, error::Error};
 use parking_lot::Mutex;
@@ -14,13 +15,9 @@ use std::{
         atomic::{AtomicU8, Ordering::Relaxed},
     },
 };
-use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// The most bytes of scripts to remember. When there are more, all are forgotten, and clients send them again.
 const TEXT_BYTES_MAX: usize = 32 << 20;
-
-/// How many scripts may run for each processor. Some of them wait for sessions that they turned out to need.
-const RUNNING_PER_CPU: usize = 2;
 
 /// A script's text, and what is known of it.
 pub struct Source {
@@ -110,11 +107,12 @@ fn without_options(text: &[u8]) -> Result<(&[u8], bool), Error> {
 }
 
 /// See the module's documentation.
+#[derive(Default)]
 pub struct Loaded {
     texts: Mutex<Texts>,
     /// The interpreters.
     pub interpreters: Interpreters,
-    places: Semaphore,
+    pub(super) slots: Arc<Slots>,
 }
 
 #[derive(Default)]
@@ -122,17 +120,6 @@ struct Texts {
     /// By namespace and SHA-1.
     sources: BTreeMap<(NamespaceId, String), Arc<Source>>,
     bytes: usize,
-}
-
-impl Default for Loaded {
-    fn default() -> Self {
-        let cpus = std::thread::available_parallelism().map_or(1, usize::from);
-        Self {
-            texts: Mutex::default(),
-            interpreters: Interpreters::default(),
-            places: Semaphore::new(cpus * RUNNING_PER_CPU),
-        }
-    }
 }
 
 impl Loaded {
@@ -168,12 +155,6 @@ impl Loaded {
         let Texts { sources, bytes } = &mut *self.texts.lock();
         sources.retain(|(of, _), _| *of != namespace);
         *bytes = sources.values().map(|source| source.lua.len()).sum();
-    }
-
-    /// Waits until a script may run on this node.
-    pub(super) async fn place(&self) -> Option<SemaphorePermit<'_>> {
-        // The semaphore is never closed.
-        self.places.acquire().await.ok()
     }
 }
 

@@ -22,6 +22,7 @@ pub mod known;
 mod library;
 mod loaded;
 mod message_pack;
+mod slots;
 mod structs;
 mod values;
 
@@ -40,8 +41,9 @@ use super::{
     session::Session,
     writer::Writer,
 };
+use slots::Slot;
 use sojourn_cluster::drafting::{Attempt, Draft};
-use sojourn_core::{Key, NamespaceId};
+use sojourn_core::{Key, NamespaceId, admission::Resource};
 use sojourn_storage::env::tasks::is_simulated;
 use std::sync::Arc;
 
@@ -122,7 +124,8 @@ impl Invocation {
             script.source.note_keys(commands.has_strayed);
             (reply, commands)
         };
-        let (reply, commands) = on_own_thread(server, work).await?;
+        let (reply, commands) =
+            on_own_thread(server, self.script.namespace, self.script.source.has_strayed(), work).await?;
         let (reply, (changes, messages)) = (reply?, commands.end());
         if !drafting::write(&self.writer, changes).await? {
             return Ok(Attempt::InVain);
@@ -165,22 +168,27 @@ async fn read_ahead(server: &Server, mut keys: Vec<Key>) -> Result<Draft, Error>
     drafting::read(server, &keys).await
 }
 
-/// Does work that runs scripts, on a thread that may be busy for long.
+/// Does work that runs scripts, on a thread that may be busy for long. It `will_wait` if it is known to read undeclared keys.
 ///
 /// # Errors
 /// The work did not come to its end, which is a bug.
 pub async fn on_own_thread<T: Send + 'static>(
     server: &Server,
+    namespace: NamespaceId,
+    will_wait: bool,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Error> {
-    let _place = server.scripts.place().await;
     // A second thread would make the schedule depend on real time. Simulated scripts declare all their keys, so they never block.
     if is_simulated() {
         return Ok(work());
     }
+    let mut slot = Slot::new(&server.scripts.slots, namespace, will_wait).await;
+    let window = server.backend.admission().scheduler.occupy(namespace, Resource::Scripts, 1);
+    slot.acquire().await;
+    window.served();
     let work = || {
         sojourn_gateway::client_tasks::mark_current();
-        work()
+        slot.run(work)
     };
     tokio::task::spawn_blocking(work).await.map_err(|_panicked| STOPPED)
 }

@@ -157,7 +157,8 @@ async fn attempt(
         let drafted = change(&mut commands, &planned.lock());
         (drafted, commands)
     };
-    let (drafted, commands) = if has_scripts { scripting::on_own_thread(server, work).await? } else { work() };
+    let (drafted, commands) =
+        if has_scripts { scripting::on_own_thread(server, writer.namespace.id, false, work).await? } else { work() };
     let (mut drafted, (mut changes, messages)) = (drafted?, commands.end());
     drafted.messages = messages;
     changes.read.extend(watched.iter().cloned());

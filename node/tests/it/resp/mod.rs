@@ -8,6 +8,7 @@ mod limits;
 mod listening;
 mod monitoring;
 mod namespaces;
+mod overload;
 mod proxied;
 mod random;
 mod regions;

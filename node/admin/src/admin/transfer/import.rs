@@ -50,6 +50,7 @@ pub async fn import(node: Node, Body(body): Body<ImportSessions>) -> Result<Json
         areas::check_settled(&node, &namespace)?;
     }
     let count = sessions.len();
+    node.backend.admission().scheduler.pace(namespace.id, sojourn_core::admission::cost(count, 0)).await;
     tracing::info!(target: "audit", namespace = namespace.name, count, replace, undelete, leave_area, "importing sessions");
     let region = node.backend.region();
     let world = node.world();

@@ -18,6 +18,7 @@ const callers = new Table("Clients", [
   ["Client", ({ address, user }) => (user ? `${user} at ${address}` : address)],
   ["Requests/s", ({ per_s }) => count(per_s), true],
   ["Session saves/s", ({ saves_per_s }) => count(saves_per_s), true],
+  ["Refused/s", ({ refused_per_s }) => count(refused_per_s ?? 0), true],
   ["Connections", ({ connections }) => count(connections), true],
   ["Namespace", ({ namespace }) => namespace],
 ], () => redraw());

@@ -1,6 +1,6 @@
 //! Remembers that a node of the region has reported that it is out of memory.
 
-use sojourn_core::{Condition, Expiry, Key, Op, policy::EXACT_LIFETIME_MS_MAX};
+use sojourn_core::{Condition, Expiry, Key, Op, admission, policy::EXACT_LIFETIME_MS_MAX};
 use sojourn_proto::wire_enum;
 use sojourn_storage::env::millis;
 use std::{
@@ -30,12 +30,22 @@ wire_enum!(MemoryPressure { 0 => Full, 1 => Critical, 2 => Exhausted });
 
 /// Whether a write sets a lock or another small key that soon expires. Applications need these to save existing sessions.
 pub(super) fn is_short_lived(key: &Key, op: &Op) -> bool {
-    let Op::Set { value, expiry, condition, .. } = op else { return false };
-    let is_lock = *condition == Condition::IfAbsent;
-    let ms_max = if is_lock { LOCK_MS_MAX } else { EXACT_LIFETIME_MS_MAX };
-    // A phpredis lock lasts as long as a script may run, which can be unlimited.
-    let ends_soon = matches!(expiry, Expiry::After { ms } if *ms <= ms_max) || is_lock && key.id().ends_with(b"_LOCK");
-    ends_soon && value.len() <= SHORT_LIVED_BYTES_MAX
+    let Op::Set { value, expiry, condition, .. } = op else { return is_lock(key, op) };
+    let ms_max = if *condition == Condition::IfAbsent { LOCK_MS_MAX } else { EXACT_LIFETIME_MS_MAX };
+    matches!(expiry, Expiry::After { ms } if *ms <= ms_max) && value.len() <= SHORT_LIVED_BYTES_MAX || is_lock(key, op)
+}
+
+/// Whether all that a write may create is a lock.
+pub(super) fn is_lock(key: &Key, op: &Op) -> bool {
+    match op {
+        Op::Set { value, expiry, condition, .. } => {
+            let ttl_ms = if let Expiry::After { ms } = expiry { Some(*ms) } else { None };
+            (*condition == Condition::IfAbsent || admission::is_named_lock(key.id()))
+                && admission::is_lock(key.id(), value.len(), ttl_ms)
+        }
+        Op::Exec { steps, .. } => steps.iter().all(|(key, op)| is_lock(key, op) || matches!(op, Op::SetExpiry { .. })),
+        _ => false,
+    }
 }
 
 /// Until when each level holds, in ms on the boot clock.

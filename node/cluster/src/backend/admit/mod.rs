@@ -8,15 +8,20 @@ pub mod ids;
 pub(crate) mod memory_full;
 pub mod quota;
 pub mod redaction;
+pub mod scheduler;
 
 use super::json;
 use parking_lot::Mutex;
 use quota::Quota;
+use scheduler::Scheduler;
 use sojourn_core::{
     Fields,
     policy::{Policy, Stay},
 };
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 /// The shortest time between two log lines about large values. An application whose sessions are large writes them all the time.
 const LOG_EVERY: Duration = Duration::from_secs(10);
@@ -24,6 +29,8 @@ const LOG_EVERY: Duration = Duration::from_secs(10);
 /// The state of the admit stage.
 #[derive(Default)]
 pub struct Admission {
+    /// Decides when requests start.
+    pub scheduler: Arc<Scheduler>,
     quota: Quota,
     size_logged_at: Mutex<Option<Instant>>,
 }
@@ -45,6 +52,10 @@ pub enum Exceeds {
 }
 
 impl Admission {
+    pub(crate) fn new(scheduler: Arc<Scheduler>) -> Self {
+        Self { scheduler, ..Self::default() }
+    }
+
     /// Redacts the fields of a hash, or the value of a string, and checks the size of the rest. `namespace` is the name for the log.
     pub fn contents(&self, namespace: &str, policy: &Policy, fields: Fields) -> (Fields, Option<Exceeds>) {
         let fields = redaction::fields(policy, fields);

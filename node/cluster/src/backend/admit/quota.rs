@@ -3,7 +3,10 @@
 //! Counting reads all shards, so it runs in the background, at most once a second and only while something is
 //! written. A namespace can therefore exceed its limit by what is created within a second.
 
-use super::{ids::for_each_created, memory_full::is_short_lived};
+use super::{
+    ids::for_each_created,
+    memory_full::{is_lock, is_short_lived},
+};
 use crate::backend::Backend;
 use parking_lot::Mutex;
 use sojourn_core::{Command, Key, NamespaceId, policy::Policy, query::Filter, state::Usage};
@@ -56,8 +59,10 @@ pub fn without_room(
     if writes.is_empty() || check_full(backend, namespace, policy).is_none() {
         return keys;
     }
-    let has_reserve = !backend.is_memory_exhausted() && !is_reached(backend, namespace, policy);
-    for write in writes.iter().filter(|write| !(has_reserve && is_short_lived(&write.key, &write.op))) {
+    // Users who are logged in cannot save without their lock.
+    let is_exempt = if is_reached(backend, namespace, policy) { is_lock } else { is_short_lived };
+    let has_reserve = !backend.is_memory_exhausted();
+    for write in writes.iter().filter(|write| !(has_reserve && is_exempt(&write.key, &write.op))) {
         for_each_created(slice::from_ref(write), |key| keys.extend([key.clone()]));
     }
     keys

@@ -3,11 +3,17 @@
 //! Under load an answer takes long because many requests are queued before it. A retry would make the queue longer
 //! for everybody, and giving up would make an error of a request that is only slow. So this node waits for a leader
 //! as long as it answers what this node sent earlier. Beyond a limit, writes wait here, in order, before they are
-//! sent.
+//! sent. Clients rarely get that far: their writes count against a much smaller window, which closes admission for their namespace.
 
-use crate::backend::REQUEST_TIMEOUT;
+use crate::backend::{
+    REQUEST_TIMEOUT,
+    admit::scheduler::{Occupancy, Scheduler},
+};
 use parking_lot::Mutex;
-use sojourn_core::ShardId;
+use sojourn_core::{
+    Command, ShardId,
+    admission::{Resource, cost},
+};
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::Arc,
@@ -34,10 +40,20 @@ const SLICE: Duration = Duration::from_millis(100);
 /// The requests in flight in all shards.
 #[derive(Default)]
 pub struct Backpressure {
+    pub scheduler: Arc<Scheduler>,
     shards: Mutex<BTreeMap<ShardId, Arc<ShardBackpressure>>>,
 }
 
 impl Backpressure {
+    /// Counts clients' writes that need no other region against their namespaces' windows.
+    pub fn occupy(&self, shard: ShardId, commands: &[Command], bytes: usize) -> Vec<Occupancy<'_>> {
+        let occupy = |run: &[Command]| {
+            let cost = cost(run.len(), bytes * run.len() / commands.len());
+            self.scheduler.occupy(run[0].key.namespace(), Resource::Log(shard), cost)
+        };
+        commands.chunk_by(|one, next| one.key.namespace() == next.key.namespace()).map(occupy).collect()
+    }
+
     /// The requests in flight in one shard.
     pub fn of(&self, shard: ShardId) -> Arc<ShardBackpressure> {
         self.shards.lock().entry(shard).or_default().clone()

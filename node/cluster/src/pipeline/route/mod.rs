@@ -16,7 +16,9 @@ mod topology;
 
 use super::{encode::Codec, propose::ShardLeader};
 use crate::{
-    backend::{Read, Results, Topology, Unavailable, region_name},
+    backend::{
+        Read, Results, Topology, Unavailable, admit::scheduler::Occupancy, failover_wait::FailoverWait, region_name,
+    },
     host::Host,
     routing::{ForwardScope, SessionRouter, ShardWriter},
     rpc::{local, request_age::RequestAge},
@@ -223,6 +225,9 @@ impl ShardRouter {
                 format!("a single write to a shard cannot exceed {WRITTEN_AT_ONCE_MIB_MAX} MiB; split the write");
             return Err(Unavailable::Refused(text));
         }
+        let is_local = scope == ForwardScope::Immediate || self.host.router.get().is_none();
+        let window = (is_local && FailoverWait::current().is_some())
+            .then(|| self.backpressure.occupy(shard, commands, batch.bytes().len()));
         let pace = self.backpressure.of(shard);
         let Some(_room) = waiting(Reason::Room, pace.room(batch.count(), batch.bytes().len())).await else {
             return Err(Unavailable::Overloaded { requests_max: COMMANDS_UNDER_WAY_MAX.into() });
@@ -237,7 +242,9 @@ impl ShardRouter {
                 None => Either::Right(self.write_once(shard, lead, (scope, &batch))),
             }
         };
-        self.retry_at_leader(shard, (Some(age), batch.bytes().len()), once).await
+        let outcomes = self.retry_at_leader(shard, (Some(age), batch.bytes().len()), once).await?;
+        window.into_iter().flatten().for_each(Occupancy::served);
+        Ok(outcomes)
     }
 
     pub async fn read_shard(&self, shard: ShardId, queries: &[Query]) -> Result<Vec<Answer>, Unavailable> {

@@ -8,7 +8,7 @@ mod queues;
 
 use super::{Report, ShardRouter, backpressure::COMMANDS_UNDER_WAY_MAX, one_each, request_ids::Ticket};
 use crate::{
-    backend::{Read, Results, Unavailable},
+    backend::{Read, Results, Unavailable, admit::scheduler::Occupancy},
     routing::ForwardScope,
     rpc::{local, request_age::RequestAge},
 };
@@ -76,6 +76,7 @@ impl ShardRouter {
         let Some(lane @ (shard, _)) = in_flight.should_join().then(|| self.lane_of(&commands)).flatten() else {
             return Box::pin(self.write_reporting(ForwardScope::World, commands, early)).await;
         };
+        self.mark_delayed(&mut commands);
         match in_flight.join(lane, commands.remove(0), self, Self::run_writes).await {
             Some(Written::Final(outcome)) => vec![outcome],
             Some(Written::SlotMoved(command, open)) => {
@@ -124,6 +125,7 @@ impl ShardRouter {
         age: &RequestAge,
     ) -> Result<(Vec<usize>, Vec<Outcome>), Unavailable> {
         let (all, pace) = (&WriteBatch::new(commands), self.backpressure.of(shard));
+        let window = self.backpressure.occupy(shard, commands, all.bytes().len());
         let room = waiting(Reason::Room, pace.room(all.count(), all.bytes().len())).await;
         let _room = room.ok_or(Unavailable::Overloaded { requests_max: COMMANDS_UNDER_WAY_MAX.into() })?;
         let once = |lead| async move {
@@ -135,6 +137,8 @@ impl ShardRouter {
             };
             self.write_once(shard, lead, (ForwardScope::World, batch)).await.map(|outcomes| (sent, outcomes))
         };
-        self.retry_at_leader(shard, (Some(age), all.bytes().len()), once).await
+        let written = self.retry_at_leader(shard, (Some(age), all.bytes().len()), once).await?;
+        window.into_iter().for_each(Occupancy::served);
+        Ok(written)
     }
 }

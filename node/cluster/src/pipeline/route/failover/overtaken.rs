@@ -15,7 +15,14 @@ const DELAYED_SINCE: u8 = 14;
 impl ShardRouter {
     /// Marks the saves among a client's commands, if its connection is delayed.
     pub(in crate::pipeline::route) fn mark_delayed(&self, commands: &mut [Command]) {
-        let Some(connection) = self.host.router.get().and_then(|_| FailoverWait::current()) else { return };
+        let Some(connection) = FailoverWait::current() else { return };
+        // In a single region, only admission control delays saves.
+        if self.host.router.get().is_none()
+            && !connection.is_held()
+            && commands.iter().all(|it| matches!(it.op, Op::Set { .. }))
+        {
+            return;
+        }
         let (connectivity, now) = (self.host.connectivity(), self.host.now_ms());
         for command in commands {
             // A client that creates a key, or has deleted it itself, does not expect a session there.
