@@ -7,6 +7,7 @@ pub mod figures;
 pub mod fuzz;
 pub mod load;
 pub mod migration;
+pub mod overload;
 pub mod peers;
 pub mod scale;
 pub mod sites;

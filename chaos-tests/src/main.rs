@@ -26,6 +26,8 @@ enum Commands {
     Sim(sojourn_simulation::SimArgs),
     /// Moves sessions from another store and back under load, with nodes and that store killed on the way.
     Migrate(sojourn_chaos_tests::migration::MigrateArgs),
+    /// Measures goodput in a spike, and latency beside a noisy namespace.
+    Overload(sojourn_chaos_tests::overload::OverloadArgs),
     /// Grows a region node by node while users visit, spreads its sessions, and shrinks it again.
     Scale(sojourn_chaos_tests::scale::ScaleArgs),
     /// Measures real web frameworks in mixed traffic on three regions, beside Redis.
@@ -46,6 +48,7 @@ fn main() -> ExitCode {
         Commands::Sim(_) if !cfg!(feature = "planted-bugs") => Err(simulate_with_planted_bugs()),
         Commands::Sim(args) => sojourn_simulation::run(&args),
         Commands::Migrate(args) => sojourn_chaos_tests::migration::run(&args),
+        Commands::Overload(args) => sojourn_chaos_tests::overload::run(&args),
         Commands::Scale(args) => sojourn_chaos_tests::scale::run(&args),
         Commands::Sites(args) => sojourn_chaos_tests::sites::run(&args),
         Commands::Upgrade(args) => sojourn_chaos_tests::upgrade::run(&args),

@@ -1,0 +1,71 @@
+//! A quiet namespace reads, saves and runs a script, while another one saturates the store.
+
+use super::wire::{Batch, Connection, saturate};
+use crate::figures::at;
+use futures::future::try_join_all;
+use std::{net::SocketAddr, time::Duration};
+use tokio::time::{Instant, sleep, sleep_until};
+
+/// The noisy one.
+pub const DATABASE: u8 = 1;
+const LENGTH: Duration = Duration::from_secs(5);
+
+/// Each has a connection, and sends a request per period.
+const USERS: u32 = 24;
+const PERIOD: Duration = Duration::from_millis(200);
+
+#[derive(Clone, Copy, Debug)]
+pub enum Noise {
+    None,
+    Scans,
+    Scripts,
+    Import,
+    Flood,
+}
+
+impl Noise {
+    pub const ALL: [Self; 5] = [Self::None, Self::Scans, Self::Scripts, Self::Import, Self::Flood];
+
+    /// Its connections, and what they send.
+    fn load(self) -> (usize, Vec<Batch>) {
+        match self {
+            Self::None => (0, Vec::new()),
+            Self::Scans => (16, vec![Batch::of(&[b"SCAN", b"0", b"MATCH", b"*absent*", b"COUNT", b"10000"])]),
+            Self::Scripts => (16, vec![Batch::of(&[b"EVAL", b"for i = 1, 1e7 do end", b"0"])]),
+            Self::Import => (4, Batch::saves(5_000)),
+            Self::Flood => (96, Batch::saves(32)),
+        }
+    }
+}
+
+/// Returns the neighbour's rate, and the quiet namespace's p50, p99 and errors. Latencies count from when a request was due.
+pub async fn measure(nodes: &[SocketAddr], noise: Noise) -> anyhow::Result<[String; 4]> {
+    let (count, batches) = noise.load();
+    let (noisy, mut users) = (Connection::open(nodes, DATABASE, count).await?, Vec::new());
+    for (number, mut connection) in (0..).zip(Connection::open(nodes, 0, USERS as usize).await?) {
+        let key = format!("quiet:{number}").into_bytes();
+        let requests = [
+            Batch::of(&[b"SET", &key, b"cart"]),
+            Batch::of(&[b"GET", &key]),
+            Batch::of(&[b"EVAL", b"return redis.call('SET', KEYS[1], 'cart')", b"1", &key]),
+        ];
+        connection.call(&requests[0]).await?;
+        users.push((number, connection, requests));
+    }
+    sleep(Duration::from_secs(1)).await;
+    let began = Instant::now();
+    let users = users.into_iter().map(|(number, mut connection, requests)| async move {
+        let (mut due, mut samples) = (began + PERIOD * number / USERS, Vec::new());
+        while due < began + LENGTH {
+            sleep_until(due).await;
+            let served = connection.call(&requests[samples.len() % requests.len()]).await?;
+            samples.push((due.elapsed().as_secs_f64() * 1e3, 1 - served));
+            due += PERIOD;
+        }
+        anyhow::Ok(samples)
+    });
+    let (rate, samples) = tokio::try_join!(saturate(noisy, &batches, LENGTH), try_join_all(users))?;
+    let (mut times_ms, errors): (Vec<f64>, Vec<usize>) = samples.into_iter().flatten().unzip();
+    let [p50, p99] = [0.5, 0.99].map(|part| format!("{:.0}", at(&mut times_ms, part).unwrap_or(f64::NAN)));
+    Ok([format!("{rate:.0}"), p50, p99, errors.iter().sum::<usize>().to_string()])
+}

@@ -1,0 +1,60 @@
+//! Saves of existing sessions arrive in open loop, at a multiple of the measured capacity.
+
+use super::wire::{Batch, Connection, saturate};
+use futures::future::try_join_all;
+use std::{cell::Cell, net::SocketAddr, time::Duration};
+use tokio::{
+    io::AsyncWriteExt,
+    sync::mpsc,
+    time::{Instant, sleep, sleep_until, timeout_at},
+};
+
+const CALIBRATION: Duration = Duration::from_secs(5);
+const LENGTH: Duration = Duration::from_secs(10);
+const IN_TIME: Duration = Duration::from_secs(1);
+const RECOVERY_MAX: Duration = Duration::from_secs(20);
+const CONNECTIONS: u32 = 96;
+const PIPELINE: usize = 32;
+
+/// Returns the capacity, the share of it that was served in time, the share of requests that was refused, and how long after the spike
+/// the last request was answered.
+pub async fn measure(nodes: &[SocketAddr], factor: f64) -> anyhow::Result<[String; 4]> {
+    let batches = &Batch::saves(PIPELINE);
+    let open = || Connection::open(nodes, 0, CONNECTIONS as usize);
+    let capacity = saturate(open().await?, batches, CALIBRATION).await?;
+    anyhow::ensure!(capacity > 0.0, "the store served none of the calibration load");
+    // Lets replication catch up.
+    sleep(Duration::from_secs(3)).await;
+    let period = Duration::from_secs_f64(PIPELINE as f64 / (factor * capacity)) * CONNECTIONS;
+    let (connections, began) = (open().await?, Instant::now());
+    let (end, (timely, refused)) = (began + LENGTH, &(Cell::new(0), Cell::new(0)));
+    let clients = (0..).zip(connections).map(|(number, Connection { mut requests, mut replies })| async move {
+        let (sent, mut unanswered) = mpsc::unbounded_channel();
+        let (mut due, requests) = (began + period * number / CONNECTIONS, &mut requests);
+        let send = async move {
+            // What a full socket has held back until the end is not sent.
+            while due.max(Instant::now()) < end {
+                sleep_until(due).await;
+                sent.send(due)?;
+                requests.write_all(&batches[rand::random_range(0..batches.len())].0).await?;
+                due += period;
+            }
+            anyhow::Ok(())
+        };
+        let receive = async {
+            while let Some(due) = unanswered.recv().await {
+                let served = replies.take(PIPELINE).await?;
+                refused.update(|count| count + PIPELINE - served);
+                timely.update(|count| count + if due.elapsed() <= IN_TIME { served } else { 0 });
+            }
+            Ok(())
+        };
+        tokio::try_join!(send, receive)
+    });
+    let recovery = match timeout_at(end + RECOVERY_MAX, try_join_all(clients)).await {
+        Ok(ended) => ended.map(|_| format!("{:.1}", end.elapsed().as_secs_f64()))?,
+        Err(_) => format!("over {}", RECOVERY_MAX.as_secs()),
+    };
+    let share = |count: usize, rate: f64| format!("{:.0} %", 100.0 * count as f64 / rate / LENGTH.as_secs_f64());
+    Ok([format!("{capacity:.0}"), share(timely.get(), capacity), share(refused.get(), factor * capacity), recovery])
+}
