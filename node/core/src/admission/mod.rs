@@ -61,6 +61,8 @@ pub struct Rounds<W> {
 struct Tenant<W> {
     /// What it may still start. A large request leaves a debt, which later rounds pay off.
     credit: i64,
+    /// Bounds its share. It starts again whenever a window is full, or the next round would overfill that.
+    ramp: i64,
     /// `None` if it has asked since the last round, which spares requests a look at the clock.
     asked_at: Option<Duration>,
     queue: Queue<W>,
@@ -131,14 +133,15 @@ impl<W> Rounds<W> {
 
         let waiting = self.tenants.values().filter(|tenant| !tenant.queue.is_empty()).count();
         let share = (i64::from(self.quantum * self.threads) / waiting.max(1) as i64).max(1);
-        let mut next = NextRound::None;
-        for Tenant { credit, queue, windows, .. } in self.tenants.values_mut() {
-            let is_held = windows.values().any(|window| window.is_full(divisor, now));
+        let (mut next, least) = (NextRound::None, QUANTUM_MIN * self.threads);
+        for Tenant { credit, ramp, queue, windows, .. } in self.tenants.values_mut() {
+            let is_held = windows.values().any(|window| window.is_full(divisor, least, now));
             if is_held {
-                *credit = (*credit).min(0);
+                (*credit, *ramp) = ((*credit).min(0), 0);
                 queue.pop_urgent().into_iter().for_each(&mut admit);
             } else {
-                *credit = (*credit + share).min(share);
+                *ramp = (*ramp + i64::from(least)).min(share);
+                *credit = (*credit + *ramp).min(*ramp);
             }
             while *credit > 0
                 && let Some((cost, waiter)) = queue.pop()
@@ -166,6 +169,7 @@ impl<W> Rounds<W> {
     fn tenant(&mut self, namespace: NamespaceId) -> &mut Tenant<W> {
         let tenant = self.tenants.entry(namespace).or_insert_with(|| Tenant {
             credit: QUANTUM_MIN.into(),
+            ramp: (4 * QUANTUM_MIN).into(),
             asked_at: None,
             queue: Queue::default(),
             shedding: Shedding::default(),

@@ -104,7 +104,7 @@ fn a_full_window_holds_only_its_namespace_and_lets_users_through() {
     add(&mut node, 1, SHOP, Bulk, 1);
     assert_eq!(Vec::from_iter(run(&mut node, 5, 1, 10).iter().map(|it| it.priority)), [Bulk, Existing]);
     assert_eq!(node.begin(ms(1), ms(10), |_| {}), NextRound::AfterPause);
-    node.release(NOISY, LOG, 900, Some(ms(20)));
+    node.release(NOISY, LOG, 990, Some(ms(20)));
     assert_eq!(node.begin(ms(1), ms(20), |_| {}), NextRound::None);
 }
 
@@ -114,7 +114,24 @@ fn a_shard_without_a_leader_stops_holding_up_the_others() {
     node.occupy(SHOP, LOG, 4_000, ms(0));
     add(&mut node, 1, SHOP, New, 1);
     node.release(SHOP, LOG, 1, None);
-    assert_eq!((run(&mut node, 1, 1, 500).len(), run(&mut node, 1, 1, 600).len()), (0, 1));
+    assert_eq!((run(&mut node, 1, 1, 300).len(), run(&mut node, 1, 1, 400).len()), (0, 1));
+}
+
+#[test]
+fn a_slow_log_that_serves_in_bunches_keeps_a_short_queue() {
+    let (mut node, mut now_ms, mut bunch) = (Node::new(1), 0, 2_000);
+    add(&mut node, 20_000, SHOP, New, 1);
+    node.occupy(SHOP, LOG, bunch, ms(0));
+    for _ in 0..20 {
+        // It serves one request per ms.
+        now_ms += u64::from(bunch);
+        (0..std::mem::take(&mut bunch)).for_each(|_| node.release(SHOP, LOG, 1, Some(ms(now_ms))));
+        while let admitted @ 1.. = run(&mut node, 1, 1, now_ms).len() as u32 {
+            node.occupy(SHOP, LOG, admitted, ms(now_ms));
+            bunch += admitted;
+        }
+    }
+    assert!((90..250).contains(&bunch), "{bunch}");
 }
 
 #[test]

@@ -6,11 +6,13 @@ use std::time::Duration;
 /// A window holds what the resource serves in this time.
 const DELAY: Duration = Duration::from_millis(100);
 
-/// It holds at least this cost.
-const COST_MIN: f64 = 256.0;
+/// The rate is averaged over this time. A log serves in bunches, and a window of one bunch would never shrink.
+const AVERAGED_OVER: Duration = Duration::from_secs(1);
 
 /// A resource that serves nothing for so long has an outage, such as an election. That must not hold up the other shards.
-const STALLED_AFTER: Duration = Duration::from_millis(600);
+/// Twice its recent pauses are added, because a slow log would get slower still if it were taken for stalled.
+const STALLED_AFTER: Duration = Duration::from_millis(400);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// What admitted work queues for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,10 +26,12 @@ pub enum Resource {
 #[derive(Debug, Default)]
 pub(super) struct Window {
     occupied: u64,
-    /// The cost that was served, decaying so that it is the rate times [`DELAY`].
+    /// The cost that was served, decaying so that it is the rate times [`AVERAGED_OVER`].
     served: f64,
     served_at: Duration,
     occupied_since: Duration,
+    /// The longest recent time without progress.
+    pause: Duration,
 }
 
 impl Window {
@@ -41,7 +45,10 @@ impl Window {
     pub fn release(&mut self, cost: u32, served_at: Option<Duration>) {
         self.occupied -= u64::from(cost);
         if let Some(now) = served_at {
-            let decay = 1.0 + now.saturating_sub(self.served_at).div_duration_f64(DELAY);
+            let elapsed = now.saturating_sub(self.served_at);
+            let pause = elapsed.min(now.saturating_sub(self.occupied_since)).min(PAUSE_MAX);
+            self.pause = self.pause.saturating_sub(elapsed / 4).max(pause);
+            let decay = 1.0 + elapsed.div_duration_f64(AVERAGED_OVER);
             (self.served, self.served_at) = ((self.served + f64::from(cost)) / decay, now);
         }
     }
@@ -50,9 +57,10 @@ impl Window {
         self.occupied > 0
     }
 
-    /// Whether it is full at `1 / divisor` of its size.
-    pub fn is_full(&self, divisor: u32, now: Duration) -> bool {
-        self.occupied as f64 * f64::from(divisor) > self.served.max(COST_MIN)
-            && now < self.served_at.max(self.occupied_since) + STALLED_AFTER
+    /// Whether it is full at `1 / divisor` of its size. It holds at least `cost_min`.
+    pub fn is_full(&self, divisor: u32, cost_min: u32, now: Duration) -> bool {
+        let size = self.served * (DELAY / divisor).div_duration_f64(AVERAGED_OVER);
+        self.occupied as f64 > size.max(cost_min.into())
+            && now < self.served_at.max(self.occupied_since) + STALLED_AFTER + 2 * self.pause
     }
 }
