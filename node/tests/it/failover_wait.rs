@@ -22,6 +22,7 @@ fn requests_wait_for_the_successor_unless_their_connection_is_shared() {
     cluster.dev(&["stop", "eu-0"]).done();
     let requests = [
         ("GET eu:read", "2"),
+        (r#"EVAL "return redis.call('get', 'eu:read')" 0"#, "2"),
         ("INCR eu:counter", ":6"),
         ("SET eu:saved 2", "+OK"),
         ("DEL eu:ended", ":1"),

@@ -89,7 +89,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
                 self.begin_turn(cost, self.requests(bytes));
             }
         }
-        let late = arrived.filter(|arrived| arrived.elapsed() >= CHECK_EVERY);
+        let late = arrived.filter(|arrived| !self.is_slowed(bytes) && arrived.elapsed() >= CHECK_EVERY);
         if (self.turns.left == 0 || late.is_some())
             && let Some(demand) = self.demand(namespace, bytes, own_cost)
         {
@@ -111,20 +111,25 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
         self.input.len().div_ceil(bytes.max(self.turns.mean_request_bytes)) as u32
     }
 
+    /// Whether the client has sent a pipeline, and waits.
+    fn is_slowed(&self, bytes: usize) -> bool {
+        (self.requests(bytes) >= PIPELINE_MIN || self.input.len() >= LEFT_BYTES_MAX)
+            && !self.turns.backlog.as_ref().is_some_and(|backlog| backlog.is_open_loop())
+    }
+
     fn turn_cost(&self, bytes: usize, own_cost: u32, cost_max: u32) -> u32 {
         own_cost.saturating_mul(self.requests(bytes)).min(cost_max).max(own_cost)
     }
 
     /// `None` for a health check or a handshake, which does not queue.
-    fn demand(&mut self, namespace: NamespaceId, bytes: usize, cost: u32) -> Option<Demand> {
+    fn demand(&self, namespace: NamespaceId, bytes: usize, cost: u32) -> Option<Demand> {
         let (args, requests) = (self.parser.args(&self.input), self.requests(bytes));
         let spec = call::find(args).ok().filter(|spec| self.session.transaction.is_none() || spec.name == "exec");
         let Some(priority) = spec.and_then(|spec| priority::of(&self.server, &self.session, spec, args)) else {
             let demand = Demand { namespace, priority: Priority::Existing, cost, refusable: 0 };
             return (self.input.len() >= READ_BYTES_MIN / 2).then_some(demand);
         };
-        let is_slowed = (requests >= PIPELINE_MIN || self.input.len() >= LEFT_BYTES_MAX)
-            && !self.turns.backlog().is_open_loop(Instant::now());
+        let is_slowed = self.is_slowed(bytes);
         // Without replies, a refusal would be a silent loss.
         let is_refusable = !is_slowed && self.session.reply_mode == ReplyMode::On;
         Some(Demand {
@@ -149,7 +154,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
         (backlog.seniority, backlog.waiting_since) = Default::default();
         // An import means to write its keys, whoever has deleted them.
         let own = backlog.arrival(self.turns.offset).filter(|arrived| {
-            arrived.elapsed() >= OVERTAKEN_AFTER && (requests < 4 * BULK_MIN || backlog.is_open_loop(Instant::now()))
+            arrived.elapsed() >= OVERTAKEN_AFTER && (requests < 4 * BULK_MIN || backlog.is_open_loop())
         });
         let since = backlog.guarded_since.filter(|_| self.batch.may_write_later()).or(own);
         if std::mem::replace(&mut backlog.guarded_since, since) != since {

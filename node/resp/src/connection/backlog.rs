@@ -55,8 +55,8 @@ impl Backlog {
 
     /// Whether the client sends at its own pace, as an application does whose users share the connection. A bulk load instead waits
     /// for replies, or for room in its socket.
-    pub fn is_open_loop(&self, now: Instant) -> bool {
-        self.open_loop_at.is_some_and(|at| now < at + OPEN_LOOP_FOR)
+    pub fn is_open_loop(&self) -> bool {
+        self.open_loop_at.is_some_and(|at| at.elapsed() < OPEN_LOOP_FOR)
     }
 }
 
@@ -67,7 +67,7 @@ mod tests {
     fn is_open_loop(reads: [((u64, u64), bool); 2]) -> bool {
         let (mut backlog, now) = (Backlog::default(), Instant::now());
         reads.into_iter().for_each(|(waiting, is_drained)| backlog.note_read(waiting, is_drained, now));
-        backlog.is_open_loop(now)
+        backlog.is_open_loop()
     }
 
     #[test]

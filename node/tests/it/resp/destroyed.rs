@@ -121,11 +121,12 @@ async fn a_full_namespace_takes_no_sessions_by_other_ways(region: &Region) {
     for way in [
         "MSETNX new v".to_owned(),
         "COPY there new".to_owned(),
-        format!("EVAL {LOCK} new x 60000"),
-        format!("EVAL {LOCK_OR_EXTEND} new x 60000 yes"),
+        format!("EVAL {LOCK} new x 3600000"),
+        format!("EVAL {LOCK_OR_EXTEND} new x 3600000 yes"),
     ] {
         client.expect(&way, FULL).await;
     }
     client.transact(&["SET new v", "SET there w"], &format!(r"*2\r\n{FULL}\r\n+OK")).await;
+    client.expect(&format!("EVAL {LOCK} lock x 60000"), ":1").await;
     client.expect("RENAME there moved", "+OK").await;
 }

@@ -225,7 +225,11 @@ impl ShardRouter {
                 format!("a single write to a shard cannot exceed {WRITTEN_AT_ONCE_MIB_MAX} MiB; split the write");
             return Err(Unavailable::Refused(text));
         }
-        let is_local = scope == ForwardScope::Immediate || self.host.router.get().is_none();
+        let needs_no_ack = |command: &Command| {
+            self.host.region().namespaces.get(&command.key.namespace()).is_some_and(|it| it.policy.ack_regions == 0)
+        };
+        let is_local = self.host.router.get().is_none()
+            || scope == ForwardScope::Immediate && commands.first().is_some_and(needs_no_ack);
         let window = (is_local && FailoverWait::current().is_some())
             .then(|| self.backpressure.occupy(shard, commands, batch.bytes().len()));
         let pace = self.backpressure.of(shard);
