@@ -59,7 +59,7 @@ impl Timing {
 
     /// The same for a whole region. It outlasts the start of a relay: the timeout of a probe, and the longer path.
     pub fn region_silence(&self) -> Duration {
-        Duration::from_millis(300) + self.round_trip * 13 / 4
+        Duration::from_millis(400) + self.round_trip * 13 / 4
     }
 
     /// How long a node may send heartbeats without answering probes, before they no longer count.

@@ -17,6 +17,9 @@ const LOCAL_WORK: Duration = Duration::from_millis(120);
 /// A move is committed by a periodic task.
 const MOVE_COMMIT: Duration = Duration::from_millis(200);
 
+/// A node measures a deadline with its own clock.
+const CLOCK_DRIFT: Duration = Duration::from_millis(10);
+
 /// One shard election.
 const ELECTION: Duration = seconds(2);
 
@@ -234,7 +237,7 @@ fn of_lost_region(
                 false => KEY_LEASES,
             },
             error: has_given_way(request)
-                || needs_successor && request.ended - request.sent >= scenario.deadline()
+                || needs_successor && request.ended - request.sent + CLOCK_DRIFT >= scenario.deadline()
                 || request.failed_with("no such key") && scenario.may_have_lost_writes(request.ended),
         },
         // The successor has inherited key leases, and a region that flaps keeps getting new ones.

@@ -141,3 +141,21 @@ async fn a_region_that_keeps_serving_harms_nobody_and_all_logouts_hold_afterward
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_move_to_a_region_that_cannot_receive_holds_up_no_other() {
+    let configure = |scenario: &mut Scenario| (scenario.victim.region, scenario.lease) = (0, seconds(10));
+    play_script(Fault::CannotReceive, configure, async |run| {
+        let (user, eu) = (User::at(run, 1), run.cluster.running(Node { region: 1, machine: 0 }).expect("running"));
+        user.send("MSET {s}stuck 1 {s}other 2").await;
+        run.until(run.scenario.fault_at + Duration::from_millis(100)).await;
+        for (id, to) in [("{s}stuck", 0), ("{s}other", 2)] {
+            let key = Key::new(NamespaceId(0), id.as_bytes()).expect("an id");
+            let release = Command::internal(key, Op::Release { to: RegionId(to), leaves_area: false });
+            assert!(matches!(eu.node.store.write(vec![release]).await[..], [Ok(Outcome::Written { .. })]));
+            sleep(seconds(2)).await;
+        }
+        assert_eq!(timeout(seconds(1), user.send("GET {s}other")).await.as_deref(), Ok("2"));
+    })
+    .await;
+}

@@ -106,6 +106,17 @@ impl Health {
         }
     }
 
+    /// The same once a relay would have answered too. A stream takes several round trips to start again, so it is not ended on suspicion.
+    pub async fn until_down(&self, node: NodeId) {
+        loop {
+            self.until_avoided(node).await;
+            sleep(self.timing().node_silence()).await;
+            if self.is_avoided(node) {
+                return;
+            }
+        }
+    }
+
     fn judge<T>(&self, judge: impl FnOnce(Evidence<'_>) -> T) -> T {
         let (stretch, facts) = (self.scale(Duration::from_secs(1)).as_secs_f64(), self.facts.lock());
         self.roster.links.with(|links| judge(Evidence::new(links, &facts, stretch, Instant::now())))

@@ -387,7 +387,7 @@ impl Follower {
         let mut comparing = interval_at(begin_comparing, pause);
         comparing.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut asking, mut digests, mut suspects) = (FuturesUnordered::new(), None::<Digests>, BTreeSet::new());
-        let mut frozen = std::pin::pin!(self.directory.health.until_avoided(node));
+        let mut frozen = std::pin::pin!(self.directory.health.until_down(node));
         loop {
             if let Some(Digests { homes, slots, .. }) =
                 digests.take_if(|of| taking.is_empty() && of.index <= told.index)

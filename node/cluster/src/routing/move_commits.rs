@@ -6,6 +6,7 @@
 
 use super::SessionRouter;
 use crate::shards::{Shard, geo_acks::RequiredAcks};
+use futures::future::join_all;
 use sojourn_consensus::shard::{WriteBatch, WriteError};
 use sojourn_core::{
     Bug, Command, Key, Life, Op, Record, RegionId, State, request_routing::MoveQuorum, state::PendingMove,
@@ -57,7 +58,7 @@ impl SessionRouter {
             .machine()
             .audit(|state| self.witnesses(state, key, (record.home, to)))
             .ok_or(WriteError::NotActing(record.home))?;
-        absent_witness(held, key, &witnesses).map_or(Ok(()), |region| Err(WriteError::HomeAway(region)))
+        self.absent_witness(held, key, &witnesses).map_or(Ok(()), |region| Err(WriteError::HomeAway(region)))
     }
 
     /// Commits moves until none is left that can be committed now.
@@ -68,35 +69,46 @@ impl SessionRouter {
             if batches.is_empty() {
                 break;
             }
-            for (witnesses, moves) in batches {
-                let _sent_at_once = held.geo_acks.begin();
-                let announced = log(held, &moves, |pending| Op::AnnounceMove { pending }).await?;
-                if !self.plants.has(Bug::MovesWithoutWitnesses) {
-                    let slots = BTreeSet::from_iter(moves.iter().map(|(key, _)| key.slot()));
-                    let MoveQuorum { witnesses, count, destination } = witnesses;
-                    held.geo_acks
-                        .wait(RequiredAcks::all_of(destination.into_iter().collect(), slots.clone()), announced)
-                        .await?;
-                    held.geo_acks.wait(RequiredAcks::some_of(count, witnesses, slots), announced).await?;
-                }
-                // Under another rule of residency, a witness confirms an announcement that it was not sent.
-                if held.group.machine().residency().version != rule {
-                    break;
-                }
-                // The destination knows nothing of the leases that this shard has granted.
-                let keys = Vec::from_iter(moves.iter().map(|(key, _)| key));
-                self.recall_outdated(held, &keys, None).await?;
-                log(held, &moves, |pending| Op::CommitMove { pending }).await?;
-            }
+            // A destination that has just failed must not hold up the moves to the others.
+            let commits = batches.into_iter().map(|(quorum, moves)| self.commit_batch(held, rule, quorum, moves));
+            join_all(commits).await.into_iter().collect::<Result<(), _>>()?;
         }
         Ok(())
+    }
+
+    async fn commit_batch(&self, held: &Shard, rule: u64, quorum: MoveQuorum, moves: Moves) -> Result<(), WriteError> {
+        let _sent_at_once = held.geo_acks.begin();
+        let announced = log(held, &moves, |pending| Op::AnnounceMove { pending }).await?;
+        if !self.plants.has(Bug::MovesWithoutWitnesses) {
+            let slots = BTreeSet::from_iter(moves.iter().map(|(key, _)| key.slot()));
+            let MoveQuorum { witnesses, count, destination } = quorum;
+            held.geo_acks
+                .wait(RequiredAcks::all_of(destination.into_iter().collect(), slots.clone()), announced)
+                .await?;
+            held.geo_acks.wait(RequiredAcks::some_of(count, witnesses, slots), announced).await?;
+        }
+        // Under another rule of residency, a witness confirms an announcement that it was not sent.
+        if held.group.machine().residency().version != rule {
+            return Ok(());
+        }
+        // The destination knows nothing of the leases that this shard has granted.
+        let keys = Vec::from_iter(moves.iter().map(|(key, _)| key));
+        self.recall_outdated(held, &keys, None).await?;
+        log(held, &moves, |pending| Op::CommitMove { pending }).await.map(drop)
+    }
+
+    /// A region that cannot receive still keeps its streams open.
+    fn absent_witness(&self, held: &Shard, key: &Key, witnesses: &MoveQuorum) -> Option<RegionId> {
+        witnesses.lacking(|region| {
+            held.geo_acks.is_followed(region, key.slot()) && self.regions.unanswered_for(region).is_zero()
+        })
     }
 
     /// The next moves for which enough witnesses follow the shard, by their witnesses.
     fn next_batches(&self, held: &Shard, state: &State) -> BTreeMap<MoveQuorum, Moves> {
         let ready = state.pending_moves().filter_map(|(key, pending)| {
             let witnesses = self.witnesses(state, key, (pending.home, state.record(key)?.next_home()))?;
-            absent_witness(held, key, &witnesses).is_none().then_some((witnesses, key, pending))
+            self.absent_witness(held, key, &witnesses).is_none().then_some((witnesses, key, pending))
         });
         let (mut batches, mut bytes) = (BTreeMap::<_, Moves>::new(), 0);
         for (witnesses, key, pending) in ready.take(BATCH_SESSIONS_MAX) {
@@ -116,10 +128,6 @@ impl SessionRouter {
         let witnesses = || MoveQuorum::new(world, self.here, (home, to), key.namespace());
         world.move_blocker(home, key.namespace()).is_none().then(witnesses)
     }
-}
-
-fn absent_witness(held: &Shard, key: &Key, witnesses: &MoveQuorum) -> Option<RegionId> {
-    witnesses.lacking(|region| held.geo_acks.is_followed(region, key.slot()))
 }
 
 /// Logs one operation for each move in one entry, and returns its index.

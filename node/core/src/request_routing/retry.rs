@@ -101,7 +101,14 @@ impl Situation {
 
     /// The age at which the request fails.
     pub fn deadline(&self) -> Duration {
-        if self.connectivity == Connectivity::Connected { self.timing.request() } else { RECONNECT }
+        match self.connectivity {
+            Connectivity::Connected => self.timing.request(),
+            // The failover that it waits for makes grantors refuse heartbeats for a moment.
+            Connectivity::Interrupted | Connectivity::Recovering if self.exposure == Exposure::Primary => {
+                self.timing.request()
+            }
+            Connectivity::Interrupted | Connectivity::Recovering | Connectivity::Isolated => RECONNECT,
+        }
     }
 
     /// The step after an attempt has failed.
@@ -169,6 +176,14 @@ mod tests {
         assert_eq!(decisions(after(8_900, Exposure::Primary)), [Fail, Fail, Wait, Wait]);
         assert_eq!(decisions(after(9_000, Exposure::Primary)), [Fail; 4]);
         assert_eq!(decisions(Situation { client: Client::Gone, ..after(0, Exposure::Primary) }), [Fail; 4]);
+    }
+
+    #[test]
+    fn a_late_heartbeat_does_not_shorten_the_wait_for_a_failover() {
+        let mut waiting = Situation { connectivity: Connectivity::Interrupted, ..after(12_000, Exposure::Primary) };
+        waiting.timing.lease_ms = 10_000;
+        assert_eq!(waiting.decide(Cause::Outage), Wait);
+        assert_eq!(Situation { connectivity: Connectivity::Isolated, ..waiting }.decide(Cause::Outage), Fail);
     }
 
     #[test]
