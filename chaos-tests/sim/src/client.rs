@@ -246,7 +246,7 @@ async fn die_on_the_way(world: Arc<World>, node: usize, after: Duration) {
 /// What keeps a region from answering, in words.
 pub fn name(error: &Unavailable) -> &'static str {
     match error {
-        Unavailable::NoLeader { .. } => "no leader",
+        Unavailable::NoLeader { .. } | Unavailable::WriteFailed { .. } => "no leader",
         Unavailable::HomeAway { .. } => "home away",
         Unavailable::NotCopied { .. } => "not copied",
         Unavailable::NotActing { .. } => "nobody acts",

@@ -14,7 +14,13 @@ use sojourn_core::{
 };
 
 async fn propose(run: &Run, command: ControlCommand) {
-    run.cluster.running(run.scenario.victim).expect("running").propose(command).await.expect("agreed");
+    run.cluster
+        .running(run.scenario.victim)
+        .expect("running")
+        .propose(command)
+        .await
+        .expect("an answer")
+        .expect("agreed");
 }
 
 #[tokio::test(start_paused = true)]
@@ -63,7 +69,7 @@ async fn a_planned_failover_and_its_failback_apply_each_write_once() {
                 )
                 .await;
                 sleep(seconds(8)).await;
-                running.fail_back(region, false).await.expect("reconciled");
+                running.fail_back(region, false).await.expect("an answer").expect("reconciled");
                 sleep(seconds(5)).await;
                 assert!(!is_failed_over(run));
                 has_ended.set(true);

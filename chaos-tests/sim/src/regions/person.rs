@@ -54,7 +54,7 @@ pub async fn keep_serving(regions: &Regions) {
     loop {
         let running = regions.all[0].all_running().next();
         if let Some(running) = running
-            && running.propose(ControlCommand::SetIsolation { keeps_serving: true }).await.is_ok()
+            && running.propose(ControlCommand::SetIsolation { keeps_serving: true }).await.is_some_and(|it| it.is_ok())
         {
             return;
         }
