@@ -82,9 +82,11 @@ impl State {
     ) -> Option<Cursor> {
         let (mut looked, mut taken, mut last) = (0, 0, None);
         let count = count.clamp(1, PAGE_COUNT_MAX);
+        // A `SCAN` with the default `COUNT` is expected to be cheap, even if nothing matches.
+        let looked_max = if filter.pattern.is_some() && count <= 10 { PAGE_COUNT_MAX / 8 } else { PAGE_COUNT_MAX };
         for (here, key, record) in self.walk(namespace, filter, from.unwrap_or_default()) {
             // Records that share a position are always in the same page.
-            if (taken >= count || looked >= PAGE_COUNT_MAX) && last != Some(here) {
+            if (taken >= count || looked >= looked_max) && last != Some(here) {
                 return Some(here);
             }
             looked += 1;
