@@ -1,15 +1,10 @@
 //! The rows that do not meet the contract yet. Some fail only at times, so remove an entry together with its cause.
 
-use super::contract::Check::{self, *};
+use super::contract::Check;
 
 /// A row, the checks that it may violate, and why. Any other violation fails the run.
 #[rustfmt::skip]
-const EXPECTED_FAILURES: &[(&str, &[Check], &str)] = &[
-    ("overload", &[ForcedLogout, FailedPage, SlowPage, Failover, Election, Shedding], "there is no admission control"),
-    ("noisy-scripts", &[FailedPage, SlowPage], "namespaces get no fair share of the CPU"),
-    ("noisy-flood", &[SlowPage], "namespaces get no fair share of the CPU"),
-    ("noisy-scans", &[SlowPage], "scans do not yield"),
-];
+const EXPECTED_FAILURES: &[(&str, &[Check], &str)] = &[];
 
 /// The checks that a row may violate, and why.
 pub fn of(row: &str) -> Option<(&'static [Check], &'static str)> {
@@ -26,7 +21,7 @@ mod tests {
         for &(name, checks, reason) in EXPECTED_FAILURES {
             assert_eq!(rows::all().filter(|row| row.name == name).count(), 1, "{name}");
             assert_eq!(of(name), Some((checks, reason)), "{name} is listed twice");
-            assert!(!checks.contains(&UndoneLogout) && !checks.contains(&Audit), "{name}");
+            assert!(!checks.contains(&Check::UndoneLogout) && !checks.contains(&Check::Audit), "{name}");
         }
     }
 }
