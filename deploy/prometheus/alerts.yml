@@ -203,6 +203,12 @@ groups:
         annotations:
           summary: "{{ $labels.about }} has no valid lease and is rejecting requests"
           runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/regions.md
+      - alert: SojournServingInIsolation
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="serving_isolated"})
+        for: 30s
+        annotations:
+          summary: "{{ $labels.about }} is cut off and serving without a lease"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/regions.md
       - alert: SojournRegionWithoutWriter
         expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="region_changes"})
         for: 30s

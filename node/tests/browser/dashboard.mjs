@@ -196,7 +196,6 @@ const steps = {
 
   async "the page of a frozen or dead node points to the others, and goes on after"(page) {
     for (const fault of ["stop", "kill"]) {
-      // The page offers only nodes that were ready in its last update.
       await row(page, "na-1").getByText("ready", { exact: true }).waitFor();
       dev(fault, "na-0");
       await headline(page, "na-0 is not responding");

@@ -8,7 +8,7 @@ macro_rules! pages {
 }
 
 /// The URL path and the text of each page.
-pub const PAGES: [(&str, &str); 36] = pages![
+pub const PAGES: [(&str, &str); 39] = pages![
     "runbooks/README.md",
     "runbooks/areas.md",
     "runbooks/certificates.md",
@@ -27,6 +27,7 @@ pub const PAGES: [(&str, &str); 36] = pages![
     "runbooks/memory.md",
     "runbooks/migrations.md",
     "runbooks/nodes.md",
+    "runbooks/overload.md",
     "runbooks/quorum.md",
     "runbooks/regions.md",
     "runbooks/replicas.md",
@@ -40,6 +41,8 @@ pub const PAGES: [(&str, &str); 36] = pages![
     "guarantees.md",
     "migration.md",
     "namespaces.md",
+    "operations.md",
+    "overload.md",
     "regions.md",
     "residency.md",
     "security.md",

@@ -17,7 +17,7 @@ pub struct Figure {
 pub struct Figures(Vec<Figure>);
 
 /// The figures that the judge reads, and so those that nodes tell each other.
-const JUDGED: [&str; 17] = [
+const JUDGED: [&str; 18] = [
     "sojourn_certificate_expires_seconds",
     "sojourn_controller_unhealthy_seconds",
     "sojourn_data_directory",
@@ -33,6 +33,7 @@ const JUDGED: [&str; 17] = [
     "sojourn_memory_full",
     "sojourn_memory_limit_bytes",
     "sojourn_process_resident_memory_bytes",
+    "sojourn_serving_in_isolation",
     "sojourn_storage_corrupt",
     "sojourn_stream_lag_seconds",
 ];

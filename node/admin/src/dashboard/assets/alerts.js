@@ -67,10 +67,12 @@ function cards(alerts, now) {
 
 /** Replaces the alerts when the node stops sending updates: they may no longer be true. */
 export function lost({ node, nodes, at }) {
-  const others = Object.entries(nodes).filter(([name, { state }]) => name !== node && state === "ready").slice(0, OTHER_NODES_MAX);
+  // A node that is failing may have taken the others for down, so those are offered too, after the ready ones.
+  const others = Object.entries(nodes).filter(([name]) => name !== node)
+    .sort(([, a], [, b]) => Number(b.state === "ready") - Number(a.state === "ready")).slice(0, OTHER_NODES_MAX);
   return [
     h("h1", { "aria-live": "polite" }, `${node} is not responding`),
-    h("p", { class: "soft lead" }, `The data below is from ${time(at)} and may be out of date.`, others.length > 0 && " Try a node that was ready then:"),
+    h("p", { class: "soft lead" }, `The data below is from ${time(at)} and may be out of date.`, others.length > 0 && " Try another node:"),
     h("p", { class: "buttons others" }, others.map(([name, { http }]) => h("a", { href: `//${http}/dashboard` }, `Open ${name}`))),
   ];
 }
