@@ -29,6 +29,9 @@ pub const KEY_LEASES: Duration = Duration::from_millis(3_200);
 /// The deadline while the client's own region is cut off. It never grows, because the client may move to another region.
 pub const RECONNECT: Duration = Duration::from_millis(RECONNECT_WAIT_MS);
 
+/// How long one of two regions may be silent before lookups go on without it. Logins wait that out, so it is within their deadline.
+pub const PARTNER_SILENCE: Duration = Duration::from_secs(6);
+
 /// How long a failover may take after the lease has ended, also if the region had failed only in part.
 const HANDOVER: Duration = Duration::from_secs(6);
 
@@ -96,6 +99,7 @@ mod tests {
     fn inner_limits_end_before_outer_ones() {
         let ms = Duration::from_millis;
         assert!([ms(key_leases::LEASE_MS), KEY_LEASES, ATTEMPT].is_sorted() && [HICCUP, OUTDATED, CALL].is_sorted());
+        assert!(ATTEMPT < PARTNER_SILENCE && PARTNER_SILENCE + CALL < RECONNECT);
         for lease_ms in [LEASE_MS_MIN, LEASE_MS_DEFAULT, 10_000, 20_000, LEASE_MS_MAX] {
             for timing in (0..=800).map(|round_trip_ms| timing(lease_ms, round_trip_ms)) {
                 let [call, attempt, leader] =

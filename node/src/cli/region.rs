@@ -72,6 +72,8 @@ enum Act {
     ///
     /// The region must already be failed over; the acting primaries keep its sessions. Its nodes can never rejoin with
     /// their data, and its unreplicated writes are lost. The other regions stop retaining tombstones for it.
+    ///
+    /// For a region that was added but has not connected, this only undoes `region add`.
     Forget(failover::ForgetArgs),
     /// Move all sessions of a region to other home regions
     ///

@@ -20,6 +20,7 @@ pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
     let view = View { seen, asked, world };
     let mut findings: Vec<Finding> = refused.collect();
     findings.extend(view.agreement());
+    findings.extend(view.lost_partner(thresholds.silence));
     // Without a control group, what is known of the regions is old, and nobody could act on it.
     let known = world.regions.iter().filter(|_| world.version == 0 || world.control.is_some());
     findings.extend(known.clone().filter_map(|region| view.of_region(region, thresholds.silence)));
@@ -72,6 +73,15 @@ impl View<'_> {
         };
         let problem = format!("{} cannot reach a control group leader: {effect}.", asked.name());
         Some(kinds::NO_CONTROL_LEADER.found(severity, "control group", problem, remedy))
+    }
+
+    /// One of two regions takes the control group's quorum with it, so only the other one can report it.
+    fn lost_partner(&self, silence_ms: u64) -> Option<Finding> {
+        let mut members = self.world.regions.iter().filter(|region| region.phase != "forgotten");
+        if self.world.control.is_some() || members.clone().count() != 2 {
+            return None;
+        }
+        self.silence(members.find(|region| region.phase == "serving" && region.silent_ms.is_some())?, silence_ms)
     }
 
     /// A region that shall write, with a leader whose lease has ended.
@@ -142,6 +152,14 @@ impl View<'_> {
                 Some(kinds::REGION_AWAY.critical(name, problem, remedy))
             }
             "returning" if region.diverged || region.way_back == "copying" => settles(),
+            "returning" if region.draining && region.failback_after_ms.is_none() => {
+                let problem = format!(
+                    "{name} is drained and failed over, as after an interrupted `region retire`. To keep it instead, run \
+                     `region failback` and `region drain --undo`."
+                );
+                let resume = remedy::sojourn(&format!("region retire {}", remedy::word(name)), self.asked);
+                Some(kinds::REGION_BACK.warning(name, problem, resume))
+            }
             "returning" => {
                 let mut problem = format!("{name} is back and ready for failback; its sessions are still failed over.");
                 if let Some(ms) = region.failback_after_ms {
@@ -252,6 +270,12 @@ mod tests {
         assert!(phase("returning", true)[0].remedy.starts_with("sojourn region status --watch"));
         assert_eq!(phase("returning", false)[0].remedy, "sojourn region failback apac --node 10.0.0.1:7402");
         assert!(phase("forgotten", false).is_empty());
+    }
+
+    #[test]
+    fn an_interrupted_retirement_is_resumed_and_not_failed_back() {
+        let found = found(|world| (world.regions[2].phase, world.regions[2].draining) = ("returning".to_owned(), true));
+        assert_eq!(found[0].remedy, "sojourn region retire apac --node 10.0.0.1:7402");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Requests during an automatic failover. No command under test is retried.
+//! Requests during the loss of a region. No command under test is retried.
 
 use sojourn_test_kit::{
     cluster::{eu, na},
@@ -39,5 +39,16 @@ fn requests_wait_for_the_successor_unless_their_connection_is_shared() {
         }
         let replies = Vec::from_iter(BufReader::new(shared).lines().map_while(Result::ok).take(3));
         assert!(replies[0].starts_with("-CLUSTERDOWN") && replies[1..] == [":1", ":1"], "{replies:?}");
+    });
+}
+
+#[test]
+fn a_login_outwaits_the_loss_of_the_other_of_two_regions() {
+    let cluster = crate::spec_with_defaults("na,eu", 1).dev();
+    assert_eq!(cluster.served_at(na(0), "SET before 1 NX"), "+OK");
+    cluster.dev(&["stop", "eu-0"]).done();
+    assert_eq!(cluster.redis_at(na(0), "SET after 1 NX"), "+OK");
+    until("the alert gives the command", || {
+        cluster.get("/v1/status")["findings"].to_string().contains("sojourn region failover eu --force")
     });
 }

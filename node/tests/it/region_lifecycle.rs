@@ -26,6 +26,10 @@ fn a_new_region_replaces_an_old_one_and_no_session_is_lost() -> anyhow::Result<(
     );
     cluster.run(&["region", "add", "asia", &address]).reports(1, &["--id"]);
     cluster.run(&["region", "add", "asia", &address, "--id", "0"]).reports(1, &["called na"]);
+    cluster.done(&["region", "add", "typo", &address, "--id", "7"]);
+    assert!(cluster.done(&["region", "status"]).out.contains("typo: added as region 7"));
+    assert!(cluster.done(&["region", "forget", "typo"]).out.contains("no longer admitted"));
+    assert!(!cluster.done(&["region", "status"]).out.contains("typo"));
     for _repeated in 0..2 {
         assert!(cluster.done(&["region", "add", "apac", &address, "--wait"]).out.contains("apac has joined"));
     }

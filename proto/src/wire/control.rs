@@ -154,6 +154,7 @@ wire_enum!(ControlCommand {
     @13 85 => Retire { region, at },
     @14 96 => FailOver { region, cause, at, diagnosis },
     @14 97 => SetIsolation { keeps_serving },
+    @14 98 => WithdrawAdmission { region },
 });
 
 wire_enum!(Step {

@@ -276,6 +276,7 @@ mod tests {
             far_region: None,
             lease: seconds(3),
             is_rehoming: false,
+            has_planned_failover: false,
             second_fault_at: None,
             victim: Node { region: 1, machine: 0 },
             control_leader: Node::default(),

@@ -27,7 +27,7 @@ async fn propose(run: &Run, command: ControlCommand) {
 async fn a_planned_failover_and_its_failback_apply_each_write_once() {
     play_script(
         Fault::None,
-        |scenario| scenario.is_rehoming = false,
+        |scenario| scenario.has_planned_failover = true,
         async |run| {
             let (region, has_ended) = (RegionId(run.scenario.victim.region as u16), std::cell::Cell::new(false));
             User::new(run).send("MSET plain 0 scripted 0").await;

@@ -131,6 +131,8 @@ pub struct Scenario {
     pub shards: u32,
     pub lease: Duration,
     pub is_rehoming: bool,
+    /// Whether a script fails the victim over, as an operator would.
+    pub has_planned_failover: bool,
     pub fault: Fault,
     pub fault_at: Duration,
     /// When [`Self::second_victim`] is killed, if it is.
@@ -173,6 +175,7 @@ impl Scenario {
             far_region: None,
             lease: DEFAULT_LEASE,
             is_rehoming: false,
+            has_planned_failover: false,
             second_fault_at: None,
             victim: Node { region: rng.random_range(0..REGIONS.len()), machine: rng.random_range(0..NODES_PER_REGION) },
             control_leader: Node::default(),

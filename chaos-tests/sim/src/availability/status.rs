@@ -48,8 +48,9 @@ fn of_healthy_region<'a>(run: &Run, region: &'a RegionStatus) -> Option<Symptom<
         run.scenario.outages().flat_map(|outage| [outage.start, outage.end]).chain(run.scenario.second_fault_at);
     let may_be_electing =
         run.scenario.fault == Fault::Flapping || changes.any(|at| (at..at + CONTROL_ELECTION).contains(&run.now()));
+    let is_planned = run.scenario.has_planned_failover && usize::from(region.id) == run.scenario.victim.region;
     match region.state() {
-        _ if region.phase != "serving" => Some(Symptom::NeedlessFailover),
+        _ if region.phase != "serving" => (!is_planned).then_some(Symptom::NeedlessFailover),
         "serving" => None,
         "unknown" if may_be_electing => None,
         state => Some(Symptom::WrongStatus(state)),

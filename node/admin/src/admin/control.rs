@@ -43,6 +43,12 @@ pub async fn regions(node: &Node, with_counts: bool) -> Regions {
     let mut regions = Regions { contradictions, ..regions };
     for region in &mut regions.regions {
         region.voter_name = region.voter.and_then(|voter| node.name_of(RegionId(region.id), NodeId(voter)));
+        if let Some(control) =
+            node.control.as_ref().filter(|_| regions.control.is_none() && region.phase != "forgotten")
+        {
+            region.silent_ms =
+                Some(control.unanswered_for(RegionId(region.id)).as_millis() as u64).filter(|ms| *ms > 0);
+        }
         let needs_lease = region.region == regions.here && region.phase == "serving" && region.leased;
         if needs_lease && node.admin.host.leases().remaining_ms(RegionId(region.id)) == 0 {
             region.condition =
@@ -174,6 +180,11 @@ pub async fn plan_drain(node: Node, Body(RegionName { region }): Body<RegionName
 
 pub async fn forget(node: Node, Body(RegionName { region }): Body<RegionName>) -> Answer<Done> {
     tracing::info!(target: "audit", region, "forgetting region");
+    let (control, state) = world(&node)?;
+    if let Some((id, _)) = state.admitted.iter().find(|(_, admitted)| admitted.name == region) {
+        require_format(&node, 14)?;
+        return propose(control, &state, ControlCommand::WithdrawAdmission { region: *id }).await;
+    }
     agree(&node, &region, |region| ControlCommand::Forget { region, at: node.backend.now_ms() }).await
 }
 

@@ -94,11 +94,14 @@ async fn sessions_to_move(node: &Node, state: &ControlState, region: &Region) ->
         |reason| HttpError::new(StatusCode::CONFLICT, &format!("cannot retire {}: {reason}", region.name), "");
     state.check_retirement(region).map_err(refused)?;
     let sessions = node.admin.operator.homes().await?.remove(&region.id).unwrap_or_default();
-    Ok(Draining::of(state, region.id, node.backend.region().region, &sessions)
-        .goes
-        .iter()
-        .map(|goes| goes.sessions)
-        .sum())
+    let mut drain = Draining::of(state, region.id, node.backend.region().region, &sessions);
+    // If it does not answer, the retirement stops at its reconciliation, so a count that is too low loses nothing.
+    if !drain.uncounted.is_empty()
+        && let Some(sessions) = node.admin.operator.home_sessions_at(region.id).await
+    {
+        drain = Draining::of(state, region.id, region.id, &sessions);
+    }
+    Ok(drain.goes.iter().map(|goes| goes.sessions).sum())
 }
 
 fn retirement(state: &ControlState, region: &Region, left: u64) -> Json<RegionChange> {

@@ -50,6 +50,9 @@ pub struct Regions {
     /// Namespaces with data residency.
     #[serde(default)]
     pub staying: Vec<String>,
+    /// Regions that were added, but have not connected yet.
+    #[serde(default)]
+    pub admitted: Vec<super::AddRegion>,
     /// All regions, ordered by id.
     pub regions: Vec<RegionStatus>,
 }
@@ -123,6 +126,11 @@ impl Regions {
             contradictions: Vec::new(),
             conflicts: None,
             staying: staying(state),
+            admitted: Vec::from_iter(state.admitted.iter().map(|(id, admitted)| super::AddRegion {
+                region: admitted.name.clone(),
+                number: id.0,
+                nodes: admitted.entrances.iter().cloned().collect(),
+            })),
             regions: alone.into_iter().chain(regions).collect(),
         }
     }

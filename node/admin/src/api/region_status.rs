@@ -58,7 +58,7 @@ pub struct RegionStatus {
     pub tombstones: Option<u64>,
     /// Whether its sessions are being moved to other regions.
     pub draining: bool,
-    /// Time since the leader of the control group last heard from it.
+    /// Time since the leader of the control group last heard from it. Without a leader: since it stopped answering this node.
     pub silent_ms: Option<u64>,
     /// Id of its voter in the control group.
     pub voter: Option<u64>,

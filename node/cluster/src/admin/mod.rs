@@ -16,11 +16,15 @@ use crate::{
 use rebalance::{Rebalance, WhatIf, foresee_with};
 use sojourn_consensus::{peers::CallError, raft::NotTransferred};
 use sojourn_core::{
-    NodeId, ShardId, Slot,
+    NamespaceId, NodeId, RegionId, ShardId, Slot,
     placement::GroupName,
     region::{Addresses, RegionCommand, RegionOutcome, RegionRefusal},
 };
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 /// How long another node may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -110,6 +114,9 @@ impl Operator {
         handlers.spawn(remote::SESSION_TRACE, self, |operator, key| async move {
             Ok(WireResult(Ok(operator.trace_own(&key).await)))
         });
+        handlers.spawn(remote::HOME_SESSIONS, self, |operator, ()| async move {
+            Ok(operator.homes().await.ok().map(|mut homes| homes.remove(&operator.host.here()).unwrap_or_default()))
+        });
     }
 
     /// Transfers the leadership of a group to one of its voters, which has to run and to have caught up. Completes
@@ -192,6 +199,12 @@ impl Operator {
             namespaces.into_iter().for_each(|(namespace, count)| *of_home.entry(namespace).or_default() += count);
         }
         Ok(homes)
+    }
+
+    /// Has another region count its own sessions, of which this one may have no replicas. `None` if it cannot be asked.
+    pub async fn home_sessions_at(&self, region: RegionId) -> Option<BTreeMap<NamespaceId, u64>> {
+        let client = self.host.region_client().ok().filter(|_| self.host.peers.supports(remote::HOME_SESSIONS))?;
+        client.call(remote::HOME_SESSIONS, region, ()).await.ok()?
     }
 
     /// Removes a node that has no vote any more. With `force`, also removes a dead one; its votes go to other nodes.

@@ -185,6 +185,11 @@ impl Control {
         View { here: member.here, state, figures, complaint: member.complaint.lock().clone() }
     }
 
+    /// For how long no node of a region has answered this one. Zero until that is unusual.
+    pub fn unanswered_for(&self, region: RegionId) -> Duration {
+        self.member.directory.health.unanswered_for(region)
+    }
+
     /// Takes the right to act from a region, as an operator wishes. With `force`, the region is given up without waiting
     /// for it. If the control group has lost its quorum, the regions that answer then go on without the others.
     ///

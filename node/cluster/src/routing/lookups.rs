@@ -119,7 +119,10 @@ impl SessionRouter {
                     let found = token_of(&answer).map(|token| (token.incarnation, region, answer));
                     latest = latest.into_iter().chain(found).max_by_key(|(incarnation, ..)| *incarnation);
                 }
-                Err(_) if !has_seen && copies.as_ref().is_some_and(|copies| self.goes_without(copies, region, key)) => {
+                Err(_)
+                    if !has_seen
+                        && copies.as_ref().is_some_and(|copies| self.goes_without(held, copies, region, key)) =>
+                {
                     is_partial = true
                 }
                 Err(error) => silent = Some(not_proposed(region, &error)),

@@ -55,6 +55,7 @@ use sojourn_core::{
     region::RegionState,
     region_drain::takes_in,
     request_routing::{Hints, OrderedBy, primary, route, route_home},
+    timing::PARTNER_SILENCE,
 };
 use sojourn_proto::wire::WrittenFormat;
 use sojourn_storage::env::{Env, PlantedBugs, SlewedClock, WatchReceiver};
@@ -252,8 +253,16 @@ impl SessionRouter {
     }
 
     /// Whether an id may count as missing although a region has not said so. It has to be lost and answer nothing at all.
-    fn goes_without(&self, copies: &Staleness, region: RegionId, key: &Key) -> bool {
-        let is_lost = self.is_lost(copies, region, key.slot()) && self.regions.unanswered_for(region) > LOST_AFTER;
+    fn goes_without(&self, held: &Shard, copies: &Staleness, region: RegionId, key: &Key) -> bool {
+        let unanswered = self.regions.unanswered_for(region);
+        let is_partner =
+            self.world.borrow().as_ref().is_some_and(|world| world.only_partner(self.here) == Some(region));
+        // Without replicas, a miss would hit all sessions of that region and not just its newest.
+        let is_lost = if is_partner && !view::is_partial(held, key) {
+            copies.is_silent(region, key.slot(), PARTNER_SILENCE) && unanswered > PARTNER_SILENCE
+        } else {
+            self.is_lost(copies, region, key.slot()) && unanswered > LOST_AFTER
+        };
         is_lost && self.may_miss(key, region)
     }
 

@@ -141,3 +141,6 @@ pub const INDEXED_PATHS: Call<Empty, Versioned<BTreeMap<NamespaceId, String>>> =
 /// How far a region is with erasing a user, who is named as in revocations.
 pub const ERASURE_PROGRESS: Call<Versioned<(NamespaceId, Box<[u8]>)>, Fallible<ErasureProgress>> =
     Call::new(92).since(13);
+
+/// How many sessions of each namespace have their home in the called region.
+pub const HOME_SESSIONS: Call<Empty, Versioned<Option<BTreeMap<NamespaceId, u64>>>> = Call::new(102).since(14);

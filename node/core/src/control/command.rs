@@ -191,6 +191,11 @@ pub enum ControlCommand {
         /// Its name and addresses.
         admitted: Admitted,
     },
+    /// Undoes `Admit`.
+    WithdrawAdmission {
+        /// A region that has not joined.
+        region: RegionId,
+    },
     /// Removes a region that is failed over and has reconciled its writes.
     Retire {
         /// The region.

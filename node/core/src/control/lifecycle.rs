@@ -44,6 +44,21 @@ impl ControlState {
         Ok(())
     }
 
+    /// Undoes an admission, unless the region has joined meanwhile.
+    pub(super) fn withdraw_admission(&mut self, id: RegionId) -> Result<(), ControlRefusal> {
+        if self.regions.contains_key(&id) {
+            return Err(ControlRefusal::NotGone(id));
+        }
+        self.admitted.remove(&id);
+        Ok(())
+    }
+
+    /// The other region, in a cluster of two without leases.
+    pub fn only_partner(&self, here: RegionId) -> Option<RegionId> {
+        let mut others = self.members().map(|region| region.id).filter(|id| *id != here);
+        others.next().filter(|_| others.next().is_none() && !self.is_leased(here))
+    }
+
     /// Checks that the cluster can do without a region.
     ///
     /// # Errors

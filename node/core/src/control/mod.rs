@@ -275,6 +275,7 @@ impl ControlState {
             ControlCommand::Outrun { region, tombstones, at } => self.outrun(region, tombstones, at)?,
             ControlCommand::Forget { region, at } => self.forget_region(region, at)?,
             ControlCommand::Admit { region, admitted } => self.admit(region, admitted)?,
+            ControlCommand::WithdrawAdmission { region } => self.withdraw_admission(region)?,
             ControlCommand::Retire { region, at } => self.retire(region, at)?,
             ControlCommand::KeepTombstones { count_max } => self.failover.tombstones_max = Some(count_max),
             ControlCommand::SetFailback { is_automatic } => self.failover.automatic_failback = is_automatic,

@@ -128,8 +128,15 @@ async fn fail_back_when_caught_up(client: &Client, request: &FailBack) -> anyhow
 /// # Errors
 /// The region is not gone, or somebody who was asked says no.
 pub async fn forget(client: &Client, ForgetArgs { name, consent }: ForgetArgs) -> anyhow::Result<()> {
+    let status = client.call(operations::get_regions()).await;
+    if status.as_ref().is_ok_and(|status| status.admitted.iter().any(|admitted| admitted.region == name)) {
+        client.call(operations::forget_region(&RegionName { region: name.clone() })).await?;
+        return output::print(&format!(
+            "{name} had not joined, and is no longer admitted. Its name and number are free.\n"
+        ));
+    }
     let mut foreseen = format!("{name} can never rejoin with its data, and its unreplicated writes will be lost.\n");
-    foreseen += &or_why_not(client.call(operations::get_regions()).await.map(|status| lost_with(&status, &name)))?;
+    foreseen += &or_why_not(status.map(|status| lost_with(&status, &name)))?;
     consent.ask_for_name(&name, &foreseen)?;
     client.call(operations::forget_region(&RegionName { region: name.clone() })).await?;
     output::print(&format!(

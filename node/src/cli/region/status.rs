@@ -4,7 +4,7 @@ use super::{Client, drain, operations};
 use crate::cli::doctor::problems;
 use crate::cli::output::{or_dash, phase_label, table};
 use serde::Serialize;
-use sojourn_admin::api::{Acts, Cut, Orphans, RegionStatus, Regions, Stage, Stray, Voter};
+use sojourn_admin::api::{Acts, AddRegion, Cut, Orphans, RegionStatus, Regions, Stage, Stray, Voter};
 use sojourn_gateway::{
     health::Finding,
     notation::{about, show_duration},
@@ -53,10 +53,18 @@ pub fn regions(status: &Regions) -> String {
         .iter()
         .map(|region| details(region) + &residency(status, region))
         .chain(contradictions)
+        .chain(status.admitted.iter().map(admission))
         .collect();
     let details = details + &conflicts(status.conflicts);
     let details = if details.is_empty() { details } else { format!("\n{details}") };
     format!("{}\n{}{details}", headline(status), table(&columns, rows))
+}
+
+fn admission(AddRegion { region, number, nodes }: &AddRegion) -> String {
+    let nodes = nodes.join(", ");
+    format!(
+        "{region}: added as region {number} at {nodes}, but has not connected. To undo: `sojourn region forget {region}`\n"
+    )
 }
 
 fn conflicts(count: Option<u64>) -> String {

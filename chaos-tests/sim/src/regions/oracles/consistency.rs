@@ -11,7 +11,12 @@ use crate::{
     },
 };
 use sojourn_cluster::shards::staleness::LOST_AFTER;
-use sojourn_core::{Key, RegionId, key_leases::LEASE_MS, policy::Consistency, timing::RECONNECT};
+use sojourn_core::{
+    Key, RegionId,
+    key_leases::LEASE_MS,
+    policy::Consistency,
+    timing::{PARTNER_SILENCE, RECONNECT},
+};
 use std::time::Duration;
 
 /// How long a region is silent before lookups go on without it, under automatic failover.
@@ -76,7 +81,8 @@ impl Evidence<'_> {
         if self.was_isolated(here, call.invoked.at.saturating_sub(KEY_LEASE), ended.at) {
             return true;
         }
-        let silence = if self.anticipates_failover() { SILENT_AFTER } else { LOST_AFTER } - 2 * SAMPLE_EVERY;
+        let lost_after = if self.regions.all.len() == 2 { PARTNER_SILENCE } else { LOST_AFTER };
+        let silence = if self.anticipates_failover() { SILENT_AFTER } else { lost_after } - 2 * SAMPLE_EVERY;
         let looked_up = call.invoked.at.saturating_sub(KEY_LEASE + SAMPLE_EVERY)..=ended.at + SAMPLE_EVERY;
         let creations = || self.reference.history(key).iter().filter(|change| change.base.is_none());
         self.regions.samples.lock().lags.iter().any(|(at, region, from, lag)| {

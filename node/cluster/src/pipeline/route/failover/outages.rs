@@ -10,7 +10,7 @@ use sojourn_core::{
     RegionId,
     control::{ControlState, Phase, Region},
     request_routing::retry::Cause,
-    timing::{HICCUP, KEY_LEASES},
+    timing::{HICCUP, KEY_LEASES, RECONNECT},
 };
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::Semaphore, time::Instant};
@@ -74,6 +74,12 @@ impl Outages<'_> {
     pub fn block_lookups(&self) -> bool {
         let mut primaries = self.world.regions.values().flat_map(Region::holders);
         primaries.any(|primary| self.fell_silent_within(rounds::SILENT_AFTER, primary))
+    }
+
+    /// The only other region, if it has just fallen silent. Lookups will soon go on without it, although nobody fails it over.
+    pub fn silent_partner(&self) -> Option<RegionId> {
+        let partner = self.world.only_partner(self.here)?;
+        (HICCUP / 2..RECONNECT).contains(&self.health.last_answer(partner)?.elapsed()).then_some(partner)
     }
 
     /// `has_met_outage` says that the request has waited for one, whose end its shard's leader may not know of yet.

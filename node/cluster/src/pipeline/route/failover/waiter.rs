@@ -136,6 +136,7 @@ impl<'a> Waiter<'a> {
             let cause = match outages.cause_of(&error, self.has_met_outage) {
                 Cause::Lasting | Cause::Transient if self.is_handing_over() => Cause::Outage,
                 Cause::Lasting if self.may_be_unheard_handover(&error) => Cause::Transient,
+                Cause::Lasting if self.can_outwait_partner(&outages, &error) => Cause::Transient,
                 cause => cause,
             };
             self.failing = self.failing.filter(|(earlier, _)| *earlier == cause).or(Some((cause, Instant::now())));
@@ -193,6 +194,13 @@ impl<'a> Waiter<'a> {
         matches!(error, Unavailable::NotActing { .. }) && is_recent && self.outages().is_some_and(is_calm)
     }
 
+    /// Whether the request needs the other of two regions only for a lookup, or for its key leases.
+    fn can_outwait_partner(&self, outages: &Outages<'_>, error: &Unavailable) -> bool {
+        let is_homed_in = |region, key: &Key| self.replica(key).is_some_and(|record| record.home == region);
+        matches!(error, Unavailable::HomeAway { .. } | Unavailable::NoLeader { .. })
+            && outages.silent_partner().is_some_and(|partner| !self.keys.iter().any(|key| is_homed_in(partner, key)))
+    }
+
     /// Waits while the keys are known to have no usable primary.
     pub async fn until_served(&mut self) -> Result<(), Unavailable> {
         match self.outages().and_then(|outages| Some(outages.error(self.own_outage(&outages)?))) {
@@ -245,6 +253,8 @@ impl<'a> Waiter<'a> {
             exposure: match outages.any() {
                 _ if self.own_outage(outages).is_some() => Exposure::Primary,
                 Some(_) if outages.block_lookups() && are_unknown() => Exposure::Lookup,
+                // The lookup goes on without a region that is nobody's primary, as soon as the shard's leader notices its silence too.
+                Some(region) if !self.is_write && !outages.affect(region, true) && are_unknown() => Exposure::None,
                 Some(_) => Exposure::Possible,
                 None => Exposure::None,
             },
