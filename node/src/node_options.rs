@@ -30,6 +30,7 @@ pub fn node_options(env: &Env, config: &NodeConfig, identity: &NodeIdentity, wri
         node: identity.node,
         disk: identity.disk,
         addresses: config.addresses_of(Some(identity.node)),
+        zone: config.zone.clone(),
         founder: identity.founder,
         founders: config.founders.clone(),
         mint_key: config.other_regions.secret.as_ref().map(WorldSecret::mint_key),

@@ -37,6 +37,7 @@ mod soak;
 mod trace;
 mod workload;
 mod world;
+mod zones;
 
 pub use plan::Plan;
 pub use runner::{SimArgs, run};
@@ -161,6 +162,9 @@ async fn play(plan: &Plan) -> Report {
         world.plan.operated().then(|| operator::run(world.clone(), StdRng::seed_from_u64(rng.random()), slots));
     let operator = operator.map(tasks::spawn);
     let scene = plan.scene().map(|scene| tasks::spawn(scenes::play(scene, world.clone(), cells.clone())));
+    if plan.has_zones() {
+        drop(tasks::spawn(zones::lose_one(world.clone())));
+    }
     faults::run(world.clone(), rng).await;
     if let Some(scene) = scene {
         // One that panicked is a finding of its own.
@@ -178,6 +182,7 @@ async fn play(plan: &Plan) -> Report {
     let mut copies = follower.await.unwrap_or_default();
     let cells = [cells, plan.scene().map(scenes::cells).unwrap_or_default()].concat();
     let views = settling::views_of_the_settled(&world, &cells, &members, &mut copies).await;
+    zones::check(&world);
     let holders = world::shards().map(|shard| (shard, world.holders(shard))).collect();
     let seen = oracles::Seen { views, copies, holders, slots: world.slots() };
     let mut findings = world.ledger.with(|book| oracles::audit(&world, book, &cells, seen));

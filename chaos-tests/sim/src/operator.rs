@@ -4,6 +4,7 @@
 use super::{
     faults::restart,
     world::{End, Running, SHARDS, Standing, World},
+    zones,
 };
 use rand::{Rng, rngs::StdRng};
 use sojourn_cluster::{admin::AdminError, backend::Backend, status::GroupName};
@@ -79,7 +80,7 @@ fn wishes(world: &World, rng: &mut StdRng, slots: &[Slot]) -> Vec<Wish> {
         return (0..SLOTS_MOVED).map(|_| some_slot(rng)).collect();
     }
     let spare = world.machines.len() - 1;
-    let victim = rng.random_range(0..spare);
+    let victim = if world.plan.has_zones() { zones::replaced(world) } else { rng.random_range(0..spare) };
     let mut wishes = match rng.random_range(0..7) {
         0 | 1 => vec![Join, Lead(spare), Drain(victim), Remove(victim)],
         2 => vec![Kill(victim), RemoveDead(victim), Reserve, Join],

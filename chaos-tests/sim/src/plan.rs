@@ -151,6 +151,16 @@ impl Plan {
         self.regions == 1 && (self.seed.is_multiple_of(3) || self.moves_slots())
     }
 
+    /// Whether the run is drawn freely, and not set up for a scenario, a bug or the availability oracle.
+    fn is_unscripted(&self) -> bool {
+        !self.availability && self.plant.is_none() && self.stress.is_none() && self.scene().is_none()
+    }
+
+    /// Whether nodes are in three zones. A region that is alone then loses one for a while.
+    pub fn has_zones(&self) -> bool {
+        self.is_unscripted() && self.draws("zones", 1, 2)
+    }
+
     /// Whether the operator does nothing but move slots.
     pub fn moves_slots(&self) -> bool {
         self.stress == Some("both-owners-after-adopt")

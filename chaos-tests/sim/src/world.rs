@@ -8,6 +8,7 @@ use super::{
     plan::{PART_BYTES, Plan},
     scene::Scene,
     seat::{Joined, Seat},
+    zones,
 };
 use parking_lot::Mutex;
 use rand::{Rng, rngs::StdRng};
@@ -511,7 +512,9 @@ impl World {
             disk: u128::from(machine.id.0),
             addresses: self.seat.addresses(machine.id),
             founder: machine.id.0 <= nodes,
-            replicas: u32::try_from(nodes).unwrap_or(u32::MAX),
+            zone: zones::of(self, number).map(|zone| format!("zone-{zone}")),
+            // With a replica on every node, zones would decide nothing.
+            replicas: u32::try_from(if self.plan.has_zones() { nodes.min(3) } else { nodes }).unwrap_or(u32::MAX),
             founders,
             mint_key: self.seat.mint_key(),
             shard_count: self.seat.shards,

@@ -56,6 +56,7 @@ pub mod tombstones;
 pub mod touch;
 pub mod version_token;
 pub mod watch;
+pub mod zones;
 
 pub use command::{Command, Condition, Expiry, Op, Outcome, Refusal, Request, Rules};
 pub use ids::{Key, KeyError, NamespaceId, NodeId, RegionId, ShardId, Slot, SlotTable, Stamp};

@@ -4,9 +4,15 @@
 //! changed one group at a time. The leader of a group brings it to that state by [`plan_step`], which looks only at
 //! the group's current membership. So after a crash at any point the next leader can continue.
 
+mod zone_repair;
+mod zone_steps;
+
+pub use zone_steps::plan_step_in_zones;
+
 use crate::{
     ids::{NodeId, ShardId},
     region::{Member, RegionState},
+    zones::Zones,
 };
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -102,69 +108,120 @@ fn least_loaded(nodes: impl Iterator<Item = NodeId>, loads: &Loads, except: &BTr
 /// The next change to the planned voters of a group; `None` if no change is needed.
 ///
 /// Replicas on removed or draining nodes are replaced first. A group grows only when it is `settled`: it has the
-/// voters planned for it, and no change is in progress. Replicas are balanced one at a time, when all groups are
-/// settled: balancing is not urgent, and several snapshots at once would be noticeable. Each node gets its part of the
-/// sessions, and its part of all replicas. While an operator has paused rebalancing, only missing replicas are replaced.
+/// voters planned for it, and no change is in progress. Replicas are spread over zones and then balanced one at a time,
+/// when all groups are settled: several snapshots at once would be noticeable. Each node gets its part of the
+/// sessions, and its part of all replicas, as far as zones allow. While an operator has paused rebalancing, only missing
+/// replicas are replaced.
 pub fn plan_place(region: &RegionState, settled: &BTreeSet<GroupName>) -> Option<(GroupName, BTreeSet<NodeId>)> {
-    let takers = region.able_nodes();
-    let placement = &region.placement;
+    let takers = &region.able_nodes();
     // Counted once: this is asked several times a second, and a large region has hundreds of groups.
     let loads = LoadsByKind::of(region);
-    let urgent = placement.iter().find_map(|(group, voters)| {
-        let gone = voters.iter().find(|voter| !region.members.contains_key(voter));
-        let drains = |voter: &&NodeId| region.members.get(voter).is_some_and(|member| member.draining);
-        let leaving = voters.iter().find(drains).filter(|_| !region.rebalancing.paused);
-        gone.or(leaving)?;
-        let taker = least_loaded(takers.iter().copied(), loads.for_group(group), voters);
-        let leaver = gone.or(leaving.filter(|_| taker.is_some()))?;
-        // All that are gone leave at once: a plan with one of them would be refused.
-        let rest = voters.iter().copied().filter(|voter| voter != leaver && region.members.contains_key(voter));
-        let voters: BTreeSet<NodeId> = rest.chain(taker).collect();
-        // The last replica stays even if its node was removed: its data may come back.
-        (!voters.is_empty()).then_some((*group, voters))
-    });
-    urgent.or_else(|| {
-        let mut ready = placement.iter().filter(|(group, _)| settled.contains(group));
-        let all_settled = ready.clone().count() == placement.len();
-        let resized = ready.find_map(|(group, voters)| {
-            Some((*group, plan_size(*group, voters, region.replicas as usize, loads.for_group(group), &takers)?))
-        });
-        resized.or_else(|| {
-            let may_move = all_settled && !region.rebalancing.paused;
-            let mut shards = placement.iter().filter(|(group, _)| may_move && **group != GroupName::System);
-            shards.find_map(|(group, voters)| Some((*group, plan_even(voters, loads.for_group(group), &takers)?)))
+    let groups = || {
+        region.placement.iter().map(|(name, voters)| Group {
+            name: *name,
+            voters,
+            region,
+            takers,
+            loads: loads.for_group(name),
         })
-    })
+    };
+    let first = |plan: &dyn Fn(&Group<'_>) -> Option<BTreeSet<NodeId>>| {
+        groups().find_map(|group| Some((group.name, plan(&group)?)))
+    };
+    let needed = first(&|group| group.plan_departure())
+        .or_else(|| first(&|group| group.plan_size().filter(|_| settled.contains(&group.name))));
+    if needed.is_some() || region.rebalancing.paused || !region.placement.keys().all(|name| settled.contains(name)) {
+        return needed;
+    }
+    first(&|group| group.plan_zone_repair()).or_else(|| first(&|group| group.plan_even()))
 }
 
-/// The voters with one more or one less, if they are not as many as `wanted`.
-fn plan_size(
-    group: GroupName,
+/// A group, with all that decides where its replicas go.
+struct Group<'a> {
+    name: GroupName,
+    voters: &'a BTreeSet<NodeId>,
+    region: &'a RegionState,
+    /// The nodes that may be given replicas.
+    takers: &'a BTreeSet<NodeId>,
+    loads: &'a Loads,
+}
+
+impl Group<'_> {
+    /// The voters without those that were removed, or else without one that is being drained.
+    fn plan_departure(&self) -> Option<BTreeSet<NodeId>> {
+        let RegionState { members, zones, rebalancing, .. } = self.region;
+        if !self.voters.iter().all(|voter| members.contains_key(voter)) {
+            // All that are gone leave at once: a plan with one of them would be refused.
+            let rest = self.voters.iter().copied().filter(|voter| members.contains_key(voter)).collect();
+            // A replica in a crowded zone is better than none.
+            let voters = with_best(&rest, self.takers, zones, self.loads).unwrap_or(rest);
+            // The last replica stays even if its node was removed: its data may come back.
+            return (!voters.is_empty()).then_some(voters);
+        }
+        let mut draining = self.voters.iter().filter(|voter| members[voter].draining && !rebalancing.paused).peekable();
+        draining.peek()?;
+        let mut replaced =
+            draining.filter_map(|leaver| with_best(&without(self.voters, *leaver), self.takers, zones, self.loads));
+        replaced.find(|voters| zones.is_safe(voters) || !zones.is_safe(self.voters)).or_else(|| self.one_per_zone())
+    }
+
+    /// The voters with one more or one less, if they are not as many as wanted.
+    fn plan_size(&self) -> Option<BTreeSet<NodeId>> {
+        let (wanted, zones) = (self.region.replicas as usize, &self.region.zones);
+        if self.voters.len() < wanted {
+            return with_best(self.voters, self.takers, zones, self.loads);
+        }
+        // The system group may have been founded with more voters.
+        if self.voters.len() == wanted || self.name == GroupName::System {
+            return None;
+        }
+        self.busiest_first().map(|leaver| without(self.voters, leaver)).min_by_key(|voters| zones.exposure(voters))
+    }
+
+    /// The voters with a busy one replaced, if that evens the loads out and exposes the shard no further.
+    fn plan_even(&self) -> Option<BTreeSet<NodeId>> {
+        if self.name == GroupName::System {
+            return None;
+        }
+        let (zones, exposure) = (&self.region.zones, self.region.zones.exposure(self.voters));
+        self.first_swap(|leaver, taker| {
+            load(self.loads, &leaver) >= load(self.loads, &taker) + 2
+                && zones.exposure(&swapped(self.voters, leaver, taker)).is_within(exposure)
+        })
+    }
+
+    /// Replaces the busiest voter by the least loaded node, among the pairs for which that `helps`.
+    fn first_swap(&self, helps: impl Fn(NodeId, NodeId) -> bool) -> Option<BTreeSet<NodeId>> {
+        self.busiest_first().find_map(|leaver| {
+            let takers = self.takers.iter().copied().filter(|taker| helps(leaver, *taker));
+            Some(swapped(self.voters, leaver, least_loaded(takers, self.loads, self.voters)?))
+        })
+    }
+
+    fn busiest_first(&self) -> impl Iterator<Item = NodeId> {
+        let mut voters = Vec::from_iter(self.voters.iter().copied());
+        voters.sort_by_key(|voter| load(self.loads, voter));
+        voters.into_iter().rev()
+    }
+}
+
+/// Adds the taker that exposes the group least, and of several the least loaded.
+fn with_best(
     voters: &BTreeSet<NodeId>,
-    wanted: usize,
-    loads: &Loads,
     takers: &BTreeSet<NodeId>,
+    zones: &Zones,
+    loads: &Loads,
 ) -> Option<BTreeSet<NodeId>> {
-    let mut voters = voters.clone();
-    if voters.len() < wanted {
-        voters.insert(least_loaded(takers.iter().copied(), loads, &voters)?);
-        return Some(voters);
-    }
-    // The system group may have been founded with more voters.
-    if voters.len() == wanted || group == GroupName::System {
-        return None;
-    }
-    let busiest = voters.iter().copied().max_by_key(|voter| load(loads, voter))?;
-    voters.remove(&busiest);
-    Some(voters)
+    let with = |taker: &NodeId| voters.iter().chain([taker]).copied().collect();
+    takers.difference(voters).min_by_key(|taker| (zones.exposure(&with(taker)), load(loads, taker))).map(with)
 }
 
-/// The voters with the busiest one replaced, if that evens the loads out.
-fn plan_even(voters: &BTreeSet<NodeId>, loads: &Loads, takers: &BTreeSet<NodeId>) -> Option<BTreeSet<NodeId>> {
-    let busiest = voters.iter().copied().max_by_key(|voter| load(loads, voter))?;
-    let taker = least_loaded(takers.iter().copied(), loads, voters)?;
-    let is_uneven = load(loads, &busiest) >= load(loads, &taker) + 2;
-    is_uneven.then(|| voters.iter().copied().filter(|voter| *voter != busiest).chain([taker]).collect())
+fn without(voters: &BTreeSet<NodeId>, leaver: NodeId) -> BTreeSet<NodeId> {
+    voters.iter().copied().filter(|voter| *voter != leaver).collect()
+}
+
+fn swapped(voters: &BTreeSet<NodeId>, leaver: NodeId, taker: NodeId) -> BTreeSet<NodeId> {
+    voters.iter().map(|voter| if *voter == leaver { taker } else { *voter }).collect()
 }
 
 /// The membership of a group as its leader sees it.
@@ -202,6 +259,15 @@ pub enum Step {
 /// The next step towards the planned `voters`, with replicas also at `learners`. `None` if the group is there, or has
 /// to wait: for a change to be committed, a learner to catch up, or voters to respond again.
 pub fn plan_step(view: &GroupView, voters: &BTreeSet<NodeId>, learners: &BTreeSet<NodeId>) -> Option<Step> {
+    plan_step_by(view, voters, learners, || plan_voters(view, voters))
+}
+
+fn plan_step_by(
+    view: &GroupView,
+    voters: &BTreeSet<NodeId>,
+    learners: &BTreeSet<NodeId>,
+    plan_votes: impl FnOnce() -> Option<Step>,
+) -> Option<Step> {
     if view.pending {
         return None;
     }
@@ -213,7 +279,7 @@ pub fn plan_step(view: &GroupView, voters: &BTreeSet<NodeId>, learners: &BTreeSe
     if let Some(node) = missing {
         return Some(Step::AddLearner(*node));
     }
-    plan_voters(view, voters).or_else(|| plan_removal(view, &wanted))
+    plan_votes().or_else(|| plan_removal(view, &wanted))
 }
 
 /// Removes a replica that is not wanted and has no vote. The leader can be one, if it finished a change that a crash

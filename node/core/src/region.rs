@@ -19,6 +19,7 @@ use crate::{
     placement::{self, GroupName},
     policy::{Namespace, Policy, default_namespace},
     rebalancing::Rebalancing,
+    zones::Zones,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -96,6 +97,8 @@ pub struct RegionState {
     pub erasure_passes: BTreeMap<ErasureStage, ErasurePass>,
     /// Whether an operator has told this region to keep serving without a lease, until it has reconnected.
     pub serves_in_isolation: bool,
+    /// The zones of the members. They are not part of [`Member`], which joining nodes of any version decode.
+    pub zones: Zones,
 }
 
 /// The node that votes for its region in the world's control group.
@@ -151,6 +154,7 @@ impl Default for RegionState {
             indexed_paths: BTreeMap::new(),
             erasure_passes: BTreeMap::new(),
             serves_in_isolation: false,
+            zones: Zones::default(),
         }
     }
 }
@@ -200,6 +204,13 @@ pub enum RegionCommand {
         id: NodeId,
         /// Its new addresses.
         addresses: Addresses,
+    },
+    /// Records the zone that a node is configured with.
+    SetZone {
+        /// The node.
+        id: NodeId,
+        /// Its zone, if it has one.
+        zone: Option<String>,
     },
     /// Starts or stops draining a node.
     DrainMember {
@@ -516,6 +527,12 @@ impl RegionState {
             RegionCommand::DrainMember { id, draining } => self.member(id)?.draining = draining,
             RegionCommand::RemoveMember { id } => {
                 self.members.remove(&id).ok_or(RegionRefusal::UnknownNode(id))?;
+                self.zones.by_node.remove(&id);
+            }
+            RegionCommand::SetZone { id, zone } => {
+                self.member(id)?;
+                self.zones.by_node.remove(&id);
+                self.zones.by_node.extend(zone.map(|zone| (id, zone)));
             }
             RegionCommand::SetRebalancing { paused, bytes_per_s_max } => {
                 let now = &mut self.rebalancing;

@@ -84,6 +84,12 @@ pub const KEYS: &[Key] = &[
         None,
         "Advertised addresses, if not in `members`. Default: the listen addresses",
     ),
+    key(
+        "node.zone",
+        None,
+        "Availability zone or rack of this node. Set it on all nodes of a region, so that replicas are spread \
+         over zones",
+    ),
     key("node.data_dir", Some("data"), "Data directory"),
     typed("node.threads", COUNT, Some("0"), "Worker threads; 0 for one per core. Lower it if nodes share a machine"),
     key("region.name", Some("na"), "Region name"),

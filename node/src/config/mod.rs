@@ -51,6 +51,11 @@ use std::{num::NonZero, path::PathBuf};
 /// The least that the log may take: two segments.
 const LOG_BYTES_MIN: u64 = 128 << 20;
 
+/// The limits of a Kubernetes label. A stray space or quote would otherwise turn one zone into two.
+fn is_zone_name(name: &str) -> bool {
+    name.len() <= 63 && name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.".contains(letter))
+}
+
 /// The configuration of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeConfig {
@@ -60,6 +65,8 @@ pub struct NodeConfig {
     pub name: Option<String>,
     /// The addresses at which others reach the node, if configured.
     pub addresses: Option<Addresses>,
+    /// Its zone, if configured.
+    pub zone: Option<String>,
     /// The directory for its data.
     pub data_dir: PathBuf,
     /// The number of worker threads; 0 for one per core.
@@ -147,6 +154,8 @@ impl NodeConfig {
             addresses: source
                 .read("node.addresses", places::addresses)
                 .or_else(|| own.map(|own| own.addresses.clone())),
+            // Kubernetes passes a missing label as an empty variable.
+            zone: source.text("node.zone").filter(|zone| !zone.is_empty()),
             data_dir: source.text("node.data_dir").unwrap_or_default().into(),
             threads: source.number("node.threads"),
             world: source.read("region.world", forms::world_number),
@@ -212,6 +221,9 @@ impl NodeConfig {
     fn contradictions(&self) -> Vec<Fault> {
         let mut found = self.other_regions.faults(self.world, &self.region);
         found.extend(self.listen.taken_twice());
+        if let Some(zone) = self.zone.as_ref().filter(|zone| !is_zone_name(zone)) {
+            found.push(Fault::bad_value("node.zone", zone, "use up to 63 letters, digits, `-`, `_` or `.`"));
+        }
         if self.log_bytes_max < LOG_BYTES_MIN {
             let mend = format!("use at least {}", show_size(LOG_BYTES_MIN));
             found.push(Fault::bad_value("limits.log_bytes_max", &show_size(self.log_bytes_max), &mend));

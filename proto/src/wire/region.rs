@@ -18,6 +18,7 @@ use sojourn_core::{
         Addresses, Adopted, Delegate, ErasurePass, ErasureStage, Member, OtherKey, RegionCommand, RegionOutcome,
         RegionRefusal, RegionState, SlotMoves, WantedMove,
     },
+    zones::Zones,
 };
 
 /// A setting with two values, of which versions without it mean the first.
@@ -203,9 +204,11 @@ wire_struct!(RegionState {
     @13 indexed_paths,
     @13 erasure_passes,
     @14 serves_in_isolation,
+    @14 zones,
     // Has to stay last: `OtherKey::None` has no bytes.
     @7 other_key,
 });
+wire_struct!(Zones { by_node });
 wire_enum!(ErasureStage { 0 => Records, 1 => Files });
 wire_struct!(ErasurePass { digest, began_at });
 wire_struct!(SlotMoves { last, changes, wanted });
@@ -240,6 +243,7 @@ wire_enum!(RegionCommand {
     @13 90 => SetIndexedPaths { paths },
     @13 91 => RecordErasure { stage, pass },
     @14 96 => SetIsolation { keeps_serving },
+    @14 120 => SetZone { id, zone },
 });
 
 wire_enum!(RegionOutcome { 0 => Done, 1 => Node[node], 2 => Namespace[namespace], 3 => Refused[refusal], 4 => SlotMove[number] });

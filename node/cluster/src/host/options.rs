@@ -61,6 +61,8 @@ pub struct NodeOptions {
     pub disk: u128,
     /// Where this node is reached.
     pub addresses: Addresses,
+    /// Its zone, if configured.
+    pub zone: Option<String>,
     /// Whether the node takes part in founding the region, if that has not happened yet. Set only if the node's disk
     /// still has every vote that the node ever cast, or if it never voted.
     pub founder: bool,

@@ -54,7 +54,7 @@ impl Delegation {
             && is_idle
             && host.written().now() >= NOMINEES_SINCE
         {
-            let wanted = choose_nominees(delegate, &current, &region.able_nodes(), &unhealthy);
+            let wanted = choose_nominees(delegate, &current, &region.able_nodes(), &unhealthy, &region.zones);
             if wanted != current && !wanted.is_empty() {
                 self.nominating = Some(spawn(control.nominate(wanted)));
             }

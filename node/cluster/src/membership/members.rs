@@ -18,11 +18,15 @@ use sojourn_consensus::{
 };
 use sojourn_core::{
     NodeId,
-    placement::{GroupName, plan_place, plan_step},
+    placement::{GroupName, plan_place, plan_step_in_zones},
     region::{RegionCommand, RegionOutcome, RegionRefusal, RegionState},
+    zones::Zones,
 };
 use sojourn_storage::env::spawn;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+/// The format since which nodes register their zones.
+const ZONES_SINCE: u8 = 14;
 
 /// How often a node looks at its groups.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -122,7 +126,7 @@ impl Members {
         }));
     }
 
-    /// Registers this node's disk and addresses, where the region does not have them. Ends the node if it was
+    /// Registers this node's disk, addresses and zone, where the region does not have them. Ends the node if it was
     /// removed, or if the region has another disk of it.
     async fn register_itself(&mut self, region: &RegionState) -> Result<(), WriteError> {
         let this = self.host.options.node;
@@ -142,6 +146,9 @@ impl Members {
             return Ok(());
         } else if member.addresses != self.host.options.addresses {
             RegionCommand::MoveMember { id: this, addresses: self.host.options.addresses.clone() }
+        } else if region.zones.of(this) != self.host.options.zone.as_deref() && self.host.written().now() >= ZONES_SINCE
+        {
+            RegionCommand::SetZone { id: this, zone: self.host.options.zone.clone() }
         } else {
             return Ok(());
         };
@@ -199,12 +206,12 @@ impl Members {
             // Every node routes requests by the agreed state, so members without a vote have a replica too, as
             // learners.
             let learners: BTreeSet<NodeId> = members.difference(voters).copied().collect();
-            self.change_group(GroupName::System, &self.host.system, voters, &learners);
+            self.change_group(GroupName::System, &self.host.system, voters, &learners, &region.zones);
         }
         for (shard, held) in self.host.shards.all() {
             let name = GroupName::Shard(shard);
             if let Some(voters) = region.placement.get(&name) {
-                self.change_group(name, &held.group, voters, &nobody);
+                self.change_group(name, &held.group, voters, &nobody, &region.zones);
             }
         }
     }
@@ -215,12 +222,13 @@ impl Members {
         group: &Arc<RunningGroup<M>>,
         voters: &BTreeSet<NodeId>,
         learners: &BTreeSet<NodeId>,
+        zones: &Zones,
     ) {
         if !group.raft().is_leader() {
             return;
         }
         let view = group.figures().view();
-        let Some(step) = view.and_then(|view| plan_step(&view, voters, learners)) else { return };
+        let Some(step) = view.and_then(|view| plan_step_in_zones(&view, voters, learners, zones)) else { return };
         if !self.changing.lock().insert(name) {
             return;
         }

@@ -37,6 +37,7 @@ fn shows(state: &RegionState, command: &RegionCommand) -> bool {
         RegionCommand::DrainMember { id, draining } => {
             member(&|member| member.id == *id && member.draining == *draining)
         }
+        RegionCommand::SetZone { id, zone } => state.zones.of(*id) == zone.as_deref(),
         RegionCommand::RemoveMember { id } => !state.members.contains_key(id),
         RegionCommand::Place { group, voters, .. } => state.placement.get(group) == Some(voters),
         RegionCommand::Delegate { voter, .. } => state.delegate.is_some_and(|delegate| delegate.voter == *voter),

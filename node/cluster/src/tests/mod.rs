@@ -321,6 +321,7 @@ pub(crate) fn options_of(identity: &NodeIdentity, founders: Vec<Member>, shards:
         node: identity.node,
         disk: identity.disk,
         addresses: member(identity.node.0).addresses,
+        zone: None,
         founder: identity.founder,
         founders,
         mint_key: None,

@@ -10,23 +10,31 @@
 use crate::{
     ids::{NodeId, RegionId},
     placement::{GroupView, Step, plan_step},
+    zones::Zones,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How many nodes a region nominates, if it has that many.
 pub const NOMINEES_MAX: usize = 3;
 
-/// The nodes that a region should nominate: its delegate, then healthy nodes, of these first the `current` nominees. An
-/// unhealthy nominee stays until there is a healthy node to replace it.
+/// The nodes that a region should nominate: its delegate, then healthy nodes in different zones, of these first the `current`
+/// nominees. An unhealthy nominee stays until there is a healthy node to replace it.
 pub fn choose_nominees(
     delegate: NodeId,
     current: &BTreeSet<NodeId>,
     eligible: &BTreeSet<NodeId>,
     unhealthy: &BTreeSet<NodeId>,
+    zones: &Zones,
 ) -> BTreeSet<NodeId> {
-    let mut nodes = Vec::from_iter(eligible.iter().copied());
-    nodes.sort_by_key(|node| (*node != delegate, unhealthy.contains(node), !current.contains(node)));
-    nodes.into_iter().take(NOMINEES_MAX).collect()
+    let mut chosen = BTreeSet::new();
+    for _ in 0..NOMINEES_MAX {
+        let rank = |node: &NodeId| {
+            (*node != delegate, unhealthy.contains(node), zones.count_beside(*node, &chosen), !current.contains(node))
+        };
+        let next = eligible.difference(&chosen).copied().min_by_key(rank);
+        chosen.extend(next);
+    }
+    chosen
 }
 
 /// The nodes of one region, by their numbers in the control group.

@@ -1,5 +1,7 @@
 //! Plans reach their goal from any starting point, and never lead to a group without a majority.
 
+mod zones;
+
 use super::*;
 use crate::{
     ids::SlotTable,

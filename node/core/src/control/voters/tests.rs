@@ -128,12 +128,27 @@ fn the_only_voter_hands_over_to_its_replacement() {
 #[test]
 fn an_unhealthy_nominee_is_replaced_only_by_a_healthy_node() {
     let chosen = |eligible: u64, unhealthy: &[u64]| {
-        choose_nominees(NodeId(2), &nodes([2, 3, 4]), &nodes(1..=eligible), &nodes(unhealthy.iter().copied()))
+        choose_nominees(
+            NodeId(2),
+            &nodes([2, 3, 4]),
+            &nodes(1..=eligible),
+            &nodes(unhealthy.iter().copied()),
+            &Zones::default(),
+        )
     };
     assert_eq!(chosen(5, &[]), nodes([2, 3, 4]));
     assert_eq!(chosen(5, &[1, 3]), nodes([2, 4, 5]));
     assert_eq!(chosen(5, &[1, 3, 5]), nodes([2, 3, 4]));
     assert_eq!(chosen(2, &[]), nodes([1, 2]), "the others were removed");
+}
+
+#[test]
+fn nominees_leave_a_lost_zone_and_return_to_it() {
+    let zones = Zones { by_node: (1..).map(NodeId).zip("aabbcc".chars().map(String::from)).collect() };
+    let chosen = |current, unhealthy| choose_nominees(NodeId(2), &nodes(current), &nodes(1..=6), &unhealthy, &zones);
+    assert_eq!(chosen([1, 2, 4], nodes([])), nodes([2, 4, 5]));
+    assert_eq!(chosen([2, 4, 5], nodes([5])), nodes([2, 4, 6]));
+    assert_eq!(chosen([2, 4, 6], nodes([5, 6])), nodes([1, 2, 4]));
 }
 
 proptest! {
