@@ -52,7 +52,7 @@ pub enum Request {
 
 #[derive(Clone, Debug, Args, Serialize, Deserialize)]
 pub struct Nodes {
-    /// A node, such as na-2, or a region to select all its nodes
+    /// A node, such as na-2, or a region or zone (na-b) to select all its nodes
     pub node: String,
 }
 

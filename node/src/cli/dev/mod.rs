@@ -52,6 +52,10 @@ pub struct DevArgs {
           value_parser = clap::value_parser!(u16).range(1..=i64::from(NODES_MAX)))]
     nodes: u16,
 
+    /// Assign each region's nodes in turn to this many zones, named na-a, na-b and so on
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(1..=i64::from(NODES_MAX)))]
+    zones: Option<u8>,
+
     /// First port of the port range
     #[arg(long, value_name = "PORT", default_value_t = BASE_PORT)]
     base_port: u16,
@@ -87,6 +91,7 @@ fn start(args: &DevArgs) -> anyhow::Result<()> {
         directory::check_same(founded, &asked, data_dir.path())?;
     }
     let plan = planned(founded.as_ref().filter(|_| !args.fresh).unwrap_or(&asked), &data_dir)?;
+    let plan = Plan { zones: args.zones, ..plan };
     ports::check_free(&plan)?;
     if args.fresh {
         data_dir.clear(&planned(founded.as_ref().unwrap_or(&asked), &data_dir)?)?;

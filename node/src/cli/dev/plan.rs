@@ -89,6 +89,8 @@ pub struct Plan {
     pub regions: Vec<PlannedRegion>,
     /// The nodes of all regions.
     pub nodes: Vec<PlannedNode>,
+    /// The number of zones per region, if there are any.
+    pub zones: Option<u8>,
 }
 
 impl Plan {
@@ -101,9 +103,15 @@ impl Plan {
             Some(PlannedNode { id, name, region: region.clone(), ports: Ports::of(base_port, region.id, index)? })
         };
         let nodes = all.map(node).collect::<Option<_>>()?;
-        let plan = Self { data_dir: data_dir.to_owned(), world, regions, nodes };
+        let plan = Self { data_dir: data_dir.to_owned(), world, regions, nodes, zones: None };
         let ways_fit = plan.regions.len() < 2 || plan.regions.iter().all(|region| plan.proxy_port(region).is_some());
         ways_fit.then_some(plan)
+    }
+
+    /// The zone of a node, such as `na-a`.
+    pub fn zone(&self, node: &PlannedNode) -> Option<String> {
+        let letter = ('a'..='z').take(self.zones?.into()).cycle().nth(usize::try_from(node.id - 1).ok()?)?;
+        Some(format!("{}-{letter}", node.region.name))
     }
 
     /// The first port of a region.
@@ -194,7 +202,8 @@ impl Plan {
             ("listen.peers", at(node.ports.peers)),
         ];
         let way_out = self.proxy_port(&node.region).map(|port| ("world.proxy", at(port)));
-        settings.into_iter().chain(way_out).map(|(key, value)| (key.to_owned(), value)).collect()
+        let zone = self.zone(node).map(|zone| ("node.zone", zone));
+        settings.into_iter().chain(way_out).chain(zone).map(|(key, value)| (key.to_owned(), value)).collect()
     }
 }
 

@@ -261,14 +261,17 @@ impl World {
         Ok(())
     }
 
-    /// Does something to a node, or to all of a region at once: the first one is not ready before others run.
+    /// Does something to a node, or to all of a zone or region at once: the first one is not ready before others run.
     fn each(
         &mut self,
         Nodes { node: name }: &Nodes,
         act: impl Fn(&mut Self, usize) -> Acted,
     ) -> anyhow::Result<Vec<Later>> {
         let nodes = &self.plan.nodes;
-        let is_meant = |index: &usize| [&nodes[*index].name, &nodes[*index].region.name].contains(&name);
+        let is_meant = |index: &usize| {
+            let node = &nodes[*index];
+            [&node.name, &node.region.name].contains(&name) || self.plan.zone(node).as_ref() == Some(name)
+        };
         let meant: Vec<usize> = (0..nodes.len()).filter(is_meant).collect();
         if meant.is_empty() {
             let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
