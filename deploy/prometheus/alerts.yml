@@ -89,6 +89,12 @@ groups:
         annotations:
           summary: "{{ $labels.about }} is lagging behind its Raft leader"
           runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/replicas.md
+      - alert: SojournZoneRisk
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="zones"})
+        for: 1h
+        annotations:
+          summary: "replicas are not spread over the {{ $labels.about }}"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/replicas.md
       - alert: SojournRebalancingPaused
         expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="rebalance_paused"})
         for: 1h

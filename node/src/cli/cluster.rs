@@ -198,12 +198,15 @@ fn follower(replica: &Replica) -> String {
 }
 
 fn members(status: &Status) -> String {
-    let columns = ["NODE", ">ID", "STATE", ">UP", ">CPU", "LEADS", ">VOTES", "DISK", "REDIS CLIENTS", "GRPC", "HTTP"];
+    let has_zones = !status.zones().is_empty();
+    let mut columns =
+        vec!["NODE", ">ID", "STATE", ">UP", ">CPU", "LEADS", ">VOTES", "DISK", "REDIS CLIENTS", "GRPC", "HTTP"];
+    columns.extend(has_zones.then_some("ZONE"));
     let rows = status.members.iter().map(|member| {
         let Member { node, id, draining, addresses, up_ms, busy_percent, leads, votes_in, log, .. } = member;
         let notes = [draining.then(|| "draining".to_owned()), member.clock_ahead_ms.and_then(wrong_clock)];
         let state = notes.into_iter().flatten().fold(member.state.clone(), |state, note| format!("{state}, {note}"));
-        vec![
+        let mut row = vec![
             node.clone(),
             id.to_string(),
             state,
@@ -215,7 +218,9 @@ fn members(status: &Status) -> String {
             addresses.resp.clone(),
             addresses.grpc.clone(),
             addresses.http.clone(),
-        ]
+        ];
+        row.extend(has_zones.then(|| or_dash(member.zone.clone())));
+        row
     });
     format!("{}\n{}", headline(status), table(&columns, rows))
 }

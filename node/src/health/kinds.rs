@@ -28,6 +28,7 @@ kinds! {
     NODE_STARTING: "node_starting", "nodes", "SojournNotReady", "1m", "@ is running but not ready to serve sessions";
     REPLICA_MISSING: "replica_missing", "replicas", "SojournReplicaMissing", "15m", "under-replicated: one of the @ is missing";
     REPLICA_BEHIND: "replica_behind", "replicas", "SojournReplicaBehind", "5m", "@ is lagging behind its Raft leader";
+    ZONES: "zones", "replicas", "SojournZoneRisk", "1h", "replicas are not spread over the @";
     REBALANCE_PAUSED: "rebalance_paused", "replicas", "SojournRebalancingPaused", "1h", "the @ is paused";
     DISK_FULL: "disk_full", "disks", "SojournDiskFull", "0s", "@ has no space for its log and is rejecting writes";
     DISK_FILLS: "disk_fills", "disks", "SojournDiskFillsUp", "5m", "@ is low on disk space";

@@ -32,9 +32,11 @@ mod requests;
 mod secrets;
 mod settings;
 mod storage;
+pub mod survival;
 pub mod thresholds;
 mod topic;
 mod versions;
+mod zones;
 
 pub use certificates::AUTHORITY;
 pub use migrations::migration_at_risk;

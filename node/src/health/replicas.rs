@@ -1,6 +1,6 @@
 //! Replicas that are missing, far behind, or out of their leader's reach.
 
-use super::{kinds, remedy, thresholds::Thresholds};
+use super::{kinds, remedy, thresholds::Thresholds, zones};
 use sojourn_admin::{
     Seen, SeenRegion,
     api::{Group, Replica},
@@ -9,7 +9,7 @@ use sojourn_gateway::{health::Finding, notation::about};
 use std::collections::BTreeMap;
 
 pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
-    let of_region = |region| missing(region).into_iter().chain(slow(region, thresholds));
+    let of_region = |region| missing(region).into_iter().chain(slow(region, thresholds)).chain(zones::finding(region));
     (!seen.regions.is_empty()).then(|| seen.regions.iter().flat_map(of_region).collect())
 }
 

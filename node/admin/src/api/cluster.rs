@@ -12,6 +12,7 @@ use sojourn_cluster::{
 use sojourn_core::{
     NodeId, SlotTable,
     region::{self, OtherKey},
+    zones::Zones,
 };
 use sojourn_gateway::health::Alert;
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,6 +63,8 @@ pub struct Member {
     pub state: String,
     /// Whether leadership and replicas are being moved off the node.
     pub draining: bool,
+    /// Its `node.zone`. Null if it has none, and until an upgrade from 0.5.0 is finalized.
+    pub zone: Option<String>,
     /// Where to reach it.
     pub addresses: Addresses,
     /// Version of the binary; null if the node did not respond.
@@ -253,6 +256,22 @@ impl Status {
         super::ClusterIdentity { world: self.world.clone(), fingerprints: self.fingerprints.clone() }
     }
 
+    /// The zones of the nodes.
+    pub fn zones(&self) -> BTreeSet<&str> {
+        self.members.iter().filter_map(|member| member.zone.as_deref()).collect()
+    }
+
+    /// The groups that would have no majority without these nodes.
+    pub fn stopped_without(&self, is_lost: impl Fn(&Member) -> bool) -> Vec<&Group> {
+        let left =
+            BTreeSet::from_iter(self.members.iter().filter(|member| !is_lost(member)).map(|member| &member.node));
+        let stops = |group: &&Group| {
+            let voters = || group.replicas.iter().filter(|replica| replica.votes);
+            2 * voters().filter(|voter| left.contains(&voter.node)).count() <= voters().count()
+        };
+        self.groups.iter().filter(stops).collect()
+    }
+
     /// The nodes without which a group would have no majority, though others of its replicas are down.
     pub fn indispensable(&self) -> BTreeSet<&str> {
         let is_up = |node: &str| self.members.iter().any(|member| member.node == node && member.state != "down");
@@ -297,7 +316,7 @@ impl From<RegionStatus> for Status {
             world: format!("{:x}", region.world),
             fingerprints: Vec::new(),
             answered_by: name(this_node),
-            members: members.into_values().map(Member::from).collect(),
+            members: members.into_values().map(|member| Member::of(member, &region.zones)).collect(),
             groups: all.iter().map(|(group, status)| Group::of(*group, status, &region.slots, &name)).collect(),
             slot_moves: SlotMove::all(&region.slot_moves, slots_wait),
             advice: advice.map(Advice::from),
@@ -314,8 +333,8 @@ fn unheard(voters: &BTreeSet<NodeId>) -> GroupStatus {
     GroupStatus { voters: voters.clone(), replicas, ..GroupStatus::default() }
 }
 
-impl From<MemberStatus> for Member {
-    fn from(MemberStatus { member, node, leads, votes_in, learns }: MemberStatus) -> Self {
+impl Member {
+    fn of(MemberStatus { member, node, leads, votes_in, learns }: MemberStatus, zones: &Zones) -> Self {
         let names = |groups: BTreeSet<GroupName>| groups.iter().map(ToString::to_string).collect();
         let state = match &node {
             Some(node) if node.ready => "ready",
@@ -327,6 +346,7 @@ impl From<MemberStatus> for Member {
             id: member.id.0,
             state: state.to_owned(),
             draining: member.draining,
+            zone: zones.of(member.id).map(str::to_owned),
             addresses: member.addresses.into(),
             up_ms: node.as_ref().map(|node| node.up_ms),
             busy_percent: node.as_ref().and_then(|node| node.busy_permille).map(percent),

@@ -8,7 +8,7 @@ macro_rules! pages {
 }
 
 /// The URL path and the text of each page.
-pub const PAGES: [(&str, &str); 36] = pages![
+pub const PAGES: [(&str, &str); 37] = pages![
     "runbooks/README.md",
     "runbooks/areas.md",
     "runbooks/certificates.md",
@@ -45,6 +45,7 @@ pub const PAGES: [(&str, &str); 36] = pages![
     "security.md",
     "tracing.md",
     "upgrade.md",
+    "zones.md",
 ];
 
 #[cfg(test)]

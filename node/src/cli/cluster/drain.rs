@@ -151,6 +151,11 @@ fn foreseen(node: &str, moves: &Rebalance, status: &Status) -> String {
     }
     match kept(node, moves).len() {
         0 => {}
+        kept if status.zones().len() >= sojourn_core::zones::ZONES_MIN => lines.push(format!(
+            "{} on {node}, because no other node can take over without giving one zone a majority. To move them, add \
+             a node in its zone (`sojourn cluster add-node`).",
+            replicas(kept, ["stays", "stay"])
+        )),
         kept => lines.push(format!(
             "{} on {node}, because every other eligible node already has a replica of the same group. To move them, \
              add a node (`sojourn cluster add-node`).",

@@ -41,7 +41,8 @@ Examples:
 /// Run health checks and print a fix for each problem.
 ///
 /// A critical problem makes sessions unavailable now or within hours. A warning should be fixed before the next
-/// failure. Pass one node of each region with --node; all nodes of those regions are checked.
+/// failure. Pass one node of each region with --node; all nodes of those regions are checked. The report ends with the
+/// failures that the cluster would survive, which do not affect the exit code.
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
 pub struct DoctorArgs {
@@ -80,7 +81,7 @@ pub async fn run(args: DoctorArgs) -> anyhow::Result<()> {
         (seen, found) = (again.0, again.1.lasting_since(&found));
     }
     let state = State::of(found.worst(), !seen.regions.is_empty());
-    let printed = output::print(&report::show(args.output, state, &found, &seen.unseen)?);
+    let printed = output::print(&report::show(args.output, state, &found, &seen)?);
     std::process::exit(if printed.is_ok() { state.code() } else { State::Unknown.code() })
 }
 

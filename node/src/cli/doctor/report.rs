@@ -1,8 +1,15 @@
 //! What was found, for people, scripts and monitoring systems.
 
-use crate::{cli::output, health::Judgement};
+use crate::{
+    cli::output,
+    health::{
+        Judgement,
+        survival::{self, Note, Statement, Survival},
+    },
+};
 use clap::ValueEnum;
 use serde::Serialize;
+use sojourn_admin::Seen;
 use sojourn_gateway::health::{Finding, Severity};
 use std::collections::BTreeSet;
 
@@ -61,6 +68,8 @@ struct Report<'a> {
     well: Vec<&'static str>,
     unknown: Vec<&'static str>,
     unseen: &'a [String],
+    #[serde(flatten)]
+    survival: Survival,
 }
 
 #[derive(Serialize)]
@@ -78,9 +87,10 @@ struct Line<'a> {
 ///
 /// # Errors
 /// The result cannot be represented in JSON, which is a bug.
-pub fn show(form: Form, state: State, found: &Judgement, unseen: &[String]) -> anyhow::Result<String> {
+pub fn show(form: Form, state: State, found: &Judgement, seen: &Seen) -> anyhow::Result<String> {
+    let (unseen, survival) = (&seen.unseen, survival::assess(seen));
     Ok(match form {
-        Form::Table => table(state, found, unseen),
+        Form::Table => table(state, found, unseen) + &statements(&survival),
         Form::Json | Form::Yaml => {
             let findings =
                 found.findings().map(|(topic, Finding { severity, kind, about, problem, remedy, runbook, .. })| Line {
@@ -93,7 +103,7 @@ pub fn show(form: Form, state: State, found: &Judgement, unseen: &[String]) -> a
                     runbook,
                 });
             let findings = findings.collect();
-            let report = Report { state, findings, well: found.well(), unknown: found.unknown(), unseen };
+            let report = Report { state, findings, well: found.well(), unknown: found.unknown(), unseen, survival };
             if form == Form::Json { output::json(&report)? } else { output::yaml(&report)? }
         }
         Form::Prometheus => prometheus(state, found),
@@ -118,6 +128,21 @@ fn table(state: State, found: &Judgement, unseen: &[String]) -> String {
         text += &format!("No data for: {}.\n", unknown.join(", "));
     }
     text + &output::not_looked_at(unseen)
+}
+
+fn statements(Survival { survives, notes }: &Survival) -> String {
+    if survives.is_empty() {
+        return String::new();
+    }
+    let mut lines = "\nSurvives the loss of\n".to_owned();
+    for Statement { loss, region, text, .. } in survives {
+        let place = region.as_ref().map(|region| format!(" in {region}")).unwrap_or_default();
+        lines += &format!("  a {loss}{place}: {text}\n");
+    }
+    for Note { text, command } in notes {
+        lines += &format!("\n{:<10}{text}\n{:10}{command}\n", "note", "");
+    }
+    lines
 }
 
 const NOBODY: &str = "No region could be checked. Pass the HTTP addresses of running nodes with --node or \
@@ -178,12 +203,11 @@ fn nagios(state: State, found: &Judgement, unseen: &[String]) -> String {
 mod tests {
     use super::*;
     use crate::health::{healthy, judge, thresholds::Thresholds};
-    use sojourn_admin::Seen;
 
     fn shown(form: Form, seen: &Seen) -> String {
         let found = judge(seen, &Thresholds::usual());
         let state = State::of(found.worst(), !seen.regions.is_empty());
-        show(form, state, &found, &seen.unseen).expect("text")
+        show(form, state, &found, seen).expect("text")
     }
 
     fn unwell() -> Seen {
@@ -206,10 +230,16 @@ Passed: leaders, regions, replicas, disks, storage, memory, certificates, secret
 migrations, leads, versions, settings.
 No data for: backups.
 Not checked: nodes of apac: pass one of them with --node
+
+Survives the loss of
+  a node in na: no, a quorum depends on na-0, na-2
 ";
-        assert_eq!(text, expected);
+        assert!(text.starts_with(expected), "{text}");
         let well = shown(Form::Table, &healthy::world());
-        assert!(well.starts_with("All checks passed: leaders, ") && well.lines().count() == 1, "{well}");
+        assert!(
+            well.starts_with("All checks passed: leaders, ") && well.contains("  a region: yes, by itself\n"),
+            "{well}"
+        );
         assert_eq!(shown(Form::Table, &Seen::default()), NOBODY);
     }
 
