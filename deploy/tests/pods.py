@@ -81,6 +81,8 @@ def lay_pod(name, pod, maps, directory):
 
     def value(entry):
         reference = entry.get("valueFrom", {})
+        if reference.get("fieldRef") == {"fieldPath": "metadata.labels['topology.kubernetes.io/zone']"}:
+            return f"zone-{name.rsplit('-', 1)[1]}"
         if "fieldRef" in reference:
             assert reference["fieldRef"]["fieldPath"] == "metadata.name", reference
             return name

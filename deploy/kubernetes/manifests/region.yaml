@@ -239,6 +239,11 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            # Kubernetes 1.35 and later copy this label from the machine. Without it, the node has no zone.
+            - name: SOJOURN_NODE_ZONE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
           ports:
             - {name: grpc, containerPort: 7400}
             - {name: redis, containerPort: 7401}

@@ -550,6 +550,11 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            # Kubernetes 1.35 and later copy this label from the machine. Without it, the node has no zone.
+            - name: SOJOURN_NODE_ZONE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
             - name: SOJOURN_REGION_WORLD
               valueFrom:
                 secretKeyRef: {name: sojourn-world, key: id}
@@ -693,6 +698,11 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            # Kubernetes 1.35 and later copy this label from the machine. Without it, the node has no zone.
+            - name: SOJOURN_NODE_ZONE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
             - name: SOJOURN_REGION_WORLD
               valueFrom:
                 secretKeyRef: {name: sojourn-world, key: id}
@@ -836,6 +846,11 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            # Kubernetes 1.35 and later copy this label from the machine. Without it, the node has no zone.
+            - name: SOJOURN_NODE_ZONE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
             - name: SOJOURN_REGION_WORLD
               valueFrom:
                 secretKeyRef: {name: sojourn-world, key: id}

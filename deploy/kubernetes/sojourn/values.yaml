@@ -13,6 +13,7 @@ image:
 #   nodes           how many pods it has, 3 by default
 #   nodesMax        up to how many are added by themselves when the region is busy; none by default. The README says what that needs
 #   founders        how many of them found it, 3 by default. Set it to 0 once the region runs: a pod that lost its volume can then join
+#   zones           the zone of each pod, in order. Needed only before Kubernetes 1.35, which tells pods their zone
 #   domain          what follows the names of its pods. By default they are looked for in this cluster
 #   coordinates     where it is, in degrees north and east, such as "50.11,8.68"; known for na, eu and apac
 #   nodeSelector    machines for its pods, such as {topology.kubernetes.io/region: europe-west3}

@@ -21,7 +21,7 @@
 {{- $inside := printf "%s-nodes.%s.svc.%s" $service $.Release.Namespace $.Values.clusterDomain -}}
 {{- $all = append $all (dict
     "name" .name "number" (int .number) "here" $here "nodes" $nodes "nodesMax" $nodesMax "founders" $founders
-    "service" $service "inside" $inside "domain" (default $inside .domain)
+    "service" $service "inside" $inside "domain" (default $inside .domain) "zones" (default list .zones)
     "backup" (default "" .backup) "coordinates" (default "" .coordinates) "nodeSelector" (default dict .nodeSelector)) -}}
 {{- end -}}
 {{- range .Values.here -}}

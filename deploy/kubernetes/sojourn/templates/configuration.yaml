@@ -15,6 +15,9 @@ data:
   {{ $pod }}.toml: |
     node.name = "{{ $pod }}"
     node.addresses = "{{ include "sojourn.addresses" (dict "pod" $pod "region" $region) }}"
+    {{- if lt $at (len $region.zones) }}
+    node.zone = {{ index $region.zones $at | quote }}
+    {{- end }}
     {{- if lt $at (int $region.founders) }}
     node.id = {{ add $at 1 }}
     region.founders = [

@@ -38,6 +38,9 @@ spec:
       labels: {{- $labels | nindent 8 }}
       annotations:
         sojourn/configuration: {{ include "sojourn.shared" (dict "root" $ "region" . "regions" $regions) | sha256sum }}
+        {{- with .zones }}
+        sojourn/zones: {{ join "," . | quote }}
+        {{- end }}
         {{- with $.Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -97,6 +100,13 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            {{- if not .zones }}
+            # Kubernetes 1.35 and later copy this label from the machine. Without it, the node has no zone.
+            - name: SOJOURN_NODE_ZONE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
+            {{- end }}
             {{- with $.Values.worldSecret }}
             - name: SOJOURN_REGION_WORLD
               valueFrom:
