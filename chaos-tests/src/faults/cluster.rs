@@ -161,6 +161,8 @@ impl Cluster {
         vec![
             ("node.name", host.to_string()),
             ("node.id", (host.node + 1).to_string()),
+            // Earlier releases ignore this variable.
+            ("node.zone", format!("zone-{}", host.zone(network.nodes))),
             ("node.data_dir", path(&format!("{host}/data"))),
             ("node.threads", (cores / self.hosts().len()).max(1).to_string()),
             ("listen.grpc", listen(Port::Grpc)),

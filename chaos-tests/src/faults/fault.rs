@@ -54,12 +54,15 @@ pub enum Links {
     LocalPeers,
     /// Between the node and all others.
     Node,
+    /// Between the nodes of its zone and all others.
+    Zone,
 }
 
 /// Nodes, relative to a [`Place`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Nodes {
     One,
+    Zone,
     Majority,
     Region,
 }
@@ -79,8 +82,9 @@ pub struct Abilities {
 impl Fault {
     /// What the fault needs and the run lacks.
     pub fn lacks(self, has: Abilities) -> Option<&'static str> {
-        let is_local =
-            self.links().is_some_and(|links| matches!(links, Links::LocalPair | Links::LocalPeers | Links::Node));
+        let is_local = self
+            .links()
+            .is_some_and(|links| matches!(links, Links::LocalPair | Links::LocalPeers | Links::Node | Links::Zone));
         let needs_packets = matches!(
             self,
             Self::Impair(_, Impairment::Loss(_) | Impairment::Mtu(_)) | Self::Drop(_, Disconnect::Forget)
@@ -110,15 +114,16 @@ impl Fault {
         }
     }
 
-    /// Whether it takes a single node out without warning.
-    pub fn has_victim(self) -> bool {
-        matches!(
-            self,
+    /// The nodes that it takes out without warning, if their region goes on.
+    pub fn victims(self, host: Host, nodes: usize) -> Vec<Host> {
+        match self {
+            Self::Kill(Nodes::Zone) => Nodes::Zone.hosts(host, nodes),
             Self::Kill(Nodes::One)
-                | Self::Freeze(Nodes::One)
-                | Self::FullDisk(_)
-                | Self::Impair(Links::LocalPeers | Links::Node, Impairment::Cut)
-        )
+            | Self::Freeze(Nodes::One)
+            | Self::FullDisk(_)
+            | Self::Impair(Links::LocalPeers | Links::Node, Impairment::Cut) => vec![host],
+            _ => Vec::new(),
+        }
     }
 
     /// Whether it leaves data, settings or dead connections behind that would affect the next drill.
@@ -154,6 +159,11 @@ impl Links {
             Self::LocalPair => from_node.filter(|path| path.is_local()).take(1).collect(),
             Self::LocalPeers => from_node.filter(|path| path.is_local()).collect(),
             Self::Node => from_node.collect(),
+            Self::Zone => {
+                let zone = Nodes::Zone.hosts(host, nodes);
+                let outside = Host::all(nodes).filter(|peer| !zone.contains(peer));
+                outside.flat_map(|peer| zone.iter().map(move |inside| Path::Nodes(*inside, peer))).collect()
+            }
         };
         one_way.into_iter().flat_map(|path| [path, path.back()]).collect()
     }
@@ -163,6 +173,9 @@ impl Nodes {
     pub fn hosts(self, first: Host, nodes: usize) -> Vec<Host> {
         let count = match self {
             Self::One => 1,
+            Self::Zone => {
+                return Host::of(first.region, nodes).filter(|host| host.zone(nodes) == first.zone(nodes)).collect();
+            }
             // Of every group with three replicas, wherever they are.
             Self::Majority => nodes - 1,
             Self::Region => nodes,

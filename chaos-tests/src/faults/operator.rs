@@ -95,6 +95,15 @@ impl Operator {
         Ok(())
     }
 
+    /// Whether no replica has to move any more.
+    pub async fn check_placed(&self) -> anyhow::Result<()> {
+        for (region, name) in REGIONS.iter().enumerate() {
+            let plan = self.get(Host { region, node: 0 }, "/v1/rebalance").await?;
+            ensure!(items(&plan["moves"]).is_empty() && items(&plan["coming"]).is_empty(), "{name} is moving replicas");
+        }
+        Ok(())
+    }
+
     /// Whether all nodes are ready, and every region that was away has reconciled its writes and caught up.
     pub async fn check_returned(&self) -> anyhow::Result<()> {
         for host in Host::all(self.0.nodes) {

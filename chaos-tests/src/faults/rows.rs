@@ -62,7 +62,7 @@ pub const CONTRACT: &[Row] = &[
     row("node-killed", 5, &[Kill(Nodes::One)], Contract::NODE_LOSS, "a node is killed"),
     row("node-isolated", 8, &[Impair(Links::LocalPeers, Cut)], Contract::NODE_ISOLATION, "a node loses the others of its region"),
     row("local-link", 8, &[Impair(Links::LocalPair, Cut)], Contract::NODE_LOSS, "a link inside a region breaks"),
-    row("zone", 6, &[Impair(Links::Node, Cut), Kill(Nodes::One)], Contract::NODE_LOSS, "a zone with one node goes dark"),
+    row("zone", 6, &[Impair(Links::Zone, Cut), Kill(Nodes::Zone)], Contract::NODE_LOSS, "one of a region's three zones goes dark"),
     row("cut-4s", 4, CUT_OFF, Contract::WAIT_OR_FAIL_OVER, "a region is cut off for 4 s"),
     row("cut-5s", 5, CUT_OFF, Contract::WAIT_OR_FAIL_OVER, "a region is cut off for 5 s"),
     row("cut-6s", 6, CUT_OFF, Contract::WAIT_OR_FAIL_OVER, "a region is cut off for 6 s"),

@@ -70,7 +70,7 @@ impl Stage<'_> {
         let (recorder, balancer) = (Recorder::start(), Arc::new(Balancer::new(operator.clone())));
         recorder.lock().troubled = steps.iter().flat_map(|step| step.fault.troubled(step.at)).collect();
         recorder.lock().victims =
-            steps.iter().filter(|step| step.fault.has_victim()).map(|step| step.at.host).collect();
+            steps.iter().flat_map(|step| step.fault.victims(step.at.host, self.network.nodes)).collect();
         let injector = Injector { cluster, operator: &operator, balancer: &balancer, recorder: &recorder };
         let Step { fault, at: Place { host, .. }, length, .. } = steps[0];
         if let Fault::Neighbour(noise) = fault {
@@ -113,6 +113,7 @@ async fn wait_until_healthy(cluster: &Cluster, operator: &Operator) -> anyhow::R
         // Waiting does not help a node that has exited.
         if cluster.check_running().is_ok() {
             operator.check_bootstrapped().await?;
+            operator.check_placed().await?;
             operator.check_returned().await?;
             operator.fail_back().await?;
             // A miss needs every region's answer.

@@ -6,6 +6,9 @@ use std::fmt;
 
 pub const REGIONS: [&str; 3] = ["na", "eu", "apac"];
 
+/// Per region.
+const ZONES: usize = 3;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Host {
     pub region: usize,
@@ -16,6 +19,11 @@ impl Host {
     /// All hosts of a cluster with `nodes` nodes per region.
     pub fn all(nodes: usize) -> impl Iterator<Item = Self> {
         (0..REGIONS.len()).flat_map(move |region| Self::of(region, nodes))
+    }
+
+    /// Neighbours share a zone, so that the placement at bootstrap would not survive its loss.
+    pub fn zone(self, nodes: usize) -> usize {
+        self.node * ZONES / nodes
     }
 
     pub fn of(region: usize, nodes: usize) -> impl Iterator<Item = Self> {

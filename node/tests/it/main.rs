@@ -51,6 +51,7 @@ mod users;
 mod wan;
 mod wire;
 mod world;
+mod zones;
 
 use sojourn_test_kit::{
     cluster::Spec,

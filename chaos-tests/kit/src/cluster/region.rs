@@ -12,6 +12,7 @@ use crate::{
 use anyhow::{Context, bail, ensure};
 use rustix::process::Signal;
 use sojourn_admin::api::{AddMember, Addresses, SpreadSlots, Status};
+use sojourn_node::config::environment_name;
 use std::{
     net::SocketAddr,
     path::Path,
@@ -175,6 +176,11 @@ impl Region {
     /// Has a node run another binary from its next start on.
     pub fn set_program(&mut self, position: usize, program: &Path) {
         self.nodes[position].launch.program = program.to_owned();
+    }
+
+    /// Sets a node's zone from its next start on.
+    pub fn set_zone(&mut self, position: usize, zone: &str) {
+        self.nodes[position].launch.environment.extend([(environment_name("node.zone"), zone.to_owned())]);
     }
 
     /// Has a node heed [`Node::set_clock`] from its next start on.
