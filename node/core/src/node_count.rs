@@ -6,6 +6,8 @@
 //! replicas are being moved, since moving them is load too. Advice that was not followed is repeated as long as its
 //! reason holds.
 
+use crate::region::SHARDS_MAX;
+
 /// The interval between judgements, in ms. Each uses the averages of the last minute.
 pub const JUDGE_EVERY_MS: u64 = 300_000;
 
@@ -41,6 +43,15 @@ pub struct Advice {
     pub situation: Situation,
     /// The reason for it.
     pub reason: Reason,
+}
+
+impl Advice {
+    /// How many shards a region should have instead of `shards`, if the advised node would get no replica. Doubling them makes room
+    /// for the next nodes too.
+    pub fn shards_wanted(&self, shards: u32) -> Option<u32> {
+        let needed = self.wanted.div_ceil(self.situation.replicas.max(1));
+        (self.reason == Reason::Busy && shards < needed.min(SHARDS_MAX)).then(|| needed.max(2 * shards).min(SHARDS_MAX))
+    }
 }
 
 /// Why a number of nodes is advised.

@@ -12,7 +12,7 @@ use crate::{
     residency::Residency,
     session::{Fields, Kind, Owner, Version},
     slot_move::SlotStep,
-    state::{PendingMove, SlotPage, UserRevocation},
+    state::{PendingMove, ShardSeed, SlotPage, UserRevocation},
     tombstones::{Collectable, Return},
 };
 use std::collections::BTreeSet;
@@ -680,6 +680,11 @@ operations! {
         slot: Slot,
         /// The step.
         step: SlotStep,
+    } = Own, "rights", [OF_SHARD NO_SESSION];
+    /// Prepares an added shard for its first slots; has no effect once it serves some. Answers `Done`.
+    Seed {
+        /// What it inherits from their source.
+        seed: Box<ShardSeed>,
     } = Own, "rights", [OF_SHARD NO_SESSION];
     /// Stores a page of slots that are arriving from another shard of the region. Answers `Done`, or
     /// [`Refusal::Slot`] if one of the slots is not arriving by this move.

@@ -65,6 +65,18 @@ pub fn found(members: &BTreeMap<NodeId, Member>, shards: impl Iterator<Item = Sh
     placement
 }
 
+/// The first voters of the shards that a region lacks to have `count`.
+pub fn plan_new_shards(region: &RegionState, count: u32) -> BTreeMap<ShardId, BTreeSet<NodeId>> {
+    let (takers, mut loads) = (region.able_nodes(), loads(&region.placement));
+    let place = |shard| {
+        let add = |voters, _| with_best(&voters, &takers, &region.zones, &loads).unwrap_or(voters);
+        let voters = (0..region.replicas).fold(BTreeSet::new(), add);
+        voters.iter().for_each(|voter| *loads.entry(*voter).or_default() += 1);
+        (ShardId(shard), voters)
+    };
+    (region.shard_count()..count).map(place).collect()
+}
+
 /// The number of shard replicas, or of leads, planned for each node; none for nodes without any.
 type Loads = BTreeMap<NodeId, usize>;
 
@@ -116,8 +128,9 @@ pub fn plan_place(region: &RegionState, settled: &BTreeSet<GroupName>) -> Option
     let takers = &region.able_nodes();
     // Counted once: this is asked several times a second, and a large region has hundreds of groups.
     let loads = LoadsByKind::of(region);
+    let is_forming = |name: &GroupName| matches!(name, GroupName::Shard(shard) if region.forming.contains(shard));
     let groups = || {
-        region.placement.iter().map(|(name, voters)| Group {
+        region.placement.iter().filter(|(name, _)| !is_forming(name)).map(|(name, voters)| Group {
             name: *name,
             voters,
             region,

@@ -238,6 +238,8 @@ impl Query {
 pub enum RevocationsOf {
     /// None: only the digests of all parts.
     Digests,
+    /// None: only [`RevocationPage::recipients`].
+    Recipients,
     /// Those of these parts.
     Parts(Vec<u8>),
     /// None: only [`RevocationPage::erasures`].
@@ -263,6 +265,8 @@ pub struct RevocationPage {
     pub digests: BTreeMap<u8, u64>,
     /// The answer to [`RevocationsOf::Erasures`].
     pub erasures: ShardErasures,
+    /// Other shards that a revocation has to reach: see [`crate::State::recipients`].
+    pub recipients: BTreeSet<ShardId>,
     /// Whether some need not be remembered any longer.
     pub is_due: bool,
     /// The revocations that were asked for.

@@ -51,6 +51,7 @@ pub const MOVES_FORESEEN_MAX: usize = 256 * 5;
 pub fn foresee(region: &RegionState, silent: &BTreeSet<NodeId>) -> Forecast {
     let mut region = region.clone();
     region.rebalancing.paused = false;
+    region.forming.clear();
     let settled = region.placement.keys().copied().collect();
     let mut moves = Vec::new();
     while moves.len() < MOVES_FORESEEN_MAX

@@ -1,12 +1,14 @@
 //! The agreed state of a region besides its sessions: members, slot table and namespaces. Replicated by the system
 //! group.
 
+mod growth;
 mod mint_keys;
 mod namespaces;
 mod slots;
 mod users;
 
 pub use crate::policy::{DEFAULT_NAMESPACE, DEFAULT_NAMESPACE_NAME};
+pub use growth::SHARDS_MAX;
 pub use mint_keys::{KeyStep, OtherKey, SaidKeys};
 pub use namespaces::{Adopted, Contradiction};
 pub use slots::{SLOT_MOVES_MAX, SlotMoves, WantedMove};
@@ -99,6 +101,8 @@ pub struct RegionState {
     pub serves_in_isolation: bool,
     /// The zones of the members. They are not part of [`Member`], which joining nodes of any version decode.
     pub zones: Zones,
+    /// Added shards that have not elected a leader yet. Their placement is fixed, so that all their nodes bootstrap the same group.
+    pub forming: BTreeSet<ShardId>,
 }
 
 /// The node that votes for its region in the world's control group.
@@ -155,6 +159,7 @@ impl Default for RegionState {
             erasure_passes: BTreeMap::new(),
             serves_in_isolation: false,
             zones: Zones::default(),
+            forming: BTreeSet::new(),
         }
     }
 }
@@ -302,6 +307,16 @@ pub enum RegionCommand {
         /// All users of the world.
         users: Users,
     },
+    /// Adds shards without slots. Those that exist already are left as they are.
+    AddShards {
+        /// The first voters of each.
+        shards: BTreeMap<ShardId, BTreeSet<NodeId>>,
+    },
+    /// Records that added shards have elected a leader.
+    ShardsFormed {
+        /// The shards.
+        shards: BTreeSet<ShardId>,
+    },
     /// Requests that slots be moved to another shard. Answers the number of the move.
     MoveSlots {
         /// The shard that serves them.
@@ -431,8 +446,19 @@ pub enum RegionRefusal {
     )]
     SlotMovesWait,
     /// The region has fewer shards than this, or the number is 0.
-    #[error("this region has {shards} shards: spread its slots over 1 to {shards} of them")]
+    #[error(
+        "this region has {shards} shards: spread its slots over 1 to {shards} of them, or run `sojourn cluster add-shards`"
+    )]
     Spread {
+        /// The number of shards.
+        shards: u32,
+    },
+    /// The region cannot have that many shards, or that few.
+    #[error(
+        "this region has {shards} shards and can grow to {SHARDS_MAX}. Shards cannot be removed: to use fewer, run \
+         `sojourn cluster spread`"
+    )]
+    ShardCount {
         /// The number of shards.
         shards: u32,
     },
@@ -550,6 +576,8 @@ impl RegionState {
             RegionCommand::DropUser { name } => access::drop_user(&mut self.users, &name)?,
             RegionCommand::AdoptUsers { version, users } => self.adopt_users(version, users),
             RegionCommand::MoveSlots { from, to, first, last } => return self.move_slots((from, to), (first, last)),
+            RegionCommand::AddShards { shards } => self.add_shards(shards)?,
+            RegionCommand::ShardsFormed { shards } => self.forming.retain(|shard| !shards.contains(shard)),
             RegionCommand::SpreadSlots { over } => return self.spread_slots(over),
             RegionCommand::ServeSlots { number, slots } => self.serve_slots(number, &slots),
             RegionCommand::CloseSlots { number, slots } => self.close_slots(number, &slots),

@@ -95,6 +95,7 @@ wire_enum!(Op {
     45 => Swept { known },
     46 => Slot { slot, step },
     47 => TakeSlots { number, page },
+    @14 120 => Seed { seed },
     @4 48 => CopyIn { view, replace },
     @4 49 => ForgetRevocations { digest, count_max },
     @4 50 => StartOver,

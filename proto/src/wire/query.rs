@@ -37,8 +37,8 @@ wire_struct!(Line { id, view });
 wire_struct!(Expiring { sessions, mean_deadline });
 wire_struct!(Token { incarnation, version, ended });
 
-wire_enum!(RevocationsOf { 0 => Digests, 1 => Parts[parts], 2 => User { namespace, user }, @13 90 => Erasures { with_remains } });
-wire_struct!(RevocationPage { digest, digests, is_due, known, @13 erasures });
+wire_enum!(RevocationsOf { 0 => Digests, 1 => Parts[parts], 2 => User { namespace, user }, @13 90 => Erasures { with_remains }, @14 120 => Recipients });
+wire_struct!(RevocationPage { digest, digests, is_due, known, @13 erasures, @14 recipients });
 wire_struct!(ShardErasures { digest, has_sessions, results_clock_ms, oldest_result_ms });
 
 wire_enum!(Intent { 0 => Read, 1 => Create });

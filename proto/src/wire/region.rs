@@ -205,6 +205,7 @@ wire_struct!(RegionState {
     @13 erasure_passes,
     @14 serves_in_isolation,
     @14 zones,
+    @14 forming,
     // Has to stay last: `OtherKey::None` has no bytes.
     @7 other_key,
 });
@@ -244,6 +245,8 @@ wire_enum!(RegionCommand {
     @13 91 => RecordErasure { stage, pass },
     @14 96 => SetIsolation { keeps_serving },
     @14 120 => SetZone { id, zone },
+    @14 121 => AddShards { shards },
+    @14 122 => ShardsFormed { shards },
 });
 
 wire_enum!(RegionOutcome { 0 => Done, 1 => Node[node], 2 => Namespace[namespace], 3 => Refused[refusal], 4 => SlotMove[number] });
@@ -269,4 +272,5 @@ wire_enum!(RegionRefusal {
     19 => Spread { shards },
     @5 20 => NamespaceChanged[name],
     @6 21 => User[refusal],
+    @14 120 => ShardCount { shards },
 });

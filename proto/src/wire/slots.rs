@@ -4,7 +4,7 @@ use crate::{wire_enum, wire_struct};
 use sojourn_core::{
     query::SlotsFrom,
     slot_move::{Contents, SlotMove, SlotRefusal, SlotState, SlotStep},
-    state::{SlotAnswer, SlotMetadata, SlotPage},
+    state::{ShardSeed, SlotAnswer, SlotMetadata, SlotPage},
 };
 
 wire_struct!(SlotMove { number, from, to });
@@ -28,5 +28,6 @@ wire_enum!(SlotStep {
 wire_enum!(SlotRefusal { 0 => OutOfPlace, 1 => Settled { settled }, 2 => Differs, 3 => Unsettled, 4 => RightsDiffer });
 wire_struct!(SlotAnswer { origin, settled, sequence, outcome, @14 footprint });
 wire_struct!(SlotMetadata { sequence, stamp, answers, departures, arrivals, revocations, held, @4 given, @14 transactions });
-wire_struct!(SlotPage { holds, as_of, rights, after, until, records, others, belongings, @12 settled });
+wire_struct!(SlotPage { holds, as_of, rights, after, until, records, others, belongings, @12 settled, @14 seed });
+wire_struct!(ShardSeed { rights, adopted, residency, residency_as_of, swept, clears, sources });
 wire_struct!(SlotsFrom { since, after });

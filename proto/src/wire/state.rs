@@ -48,6 +48,7 @@ wire_struct!(ShardReport {
     @11 residency,
     @11 strays,
     @12 copied,
+    @14 recipients,
 });
 
 impl Wire for Revocation {
@@ -106,4 +107,5 @@ wire_struct!(Meta {
     @12 clears,
     @12 copied,
     @14 transactions,
+    @14 recipients,
 });

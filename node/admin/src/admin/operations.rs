@@ -113,6 +113,12 @@ declare! {
         /// Preview a redistribution of slots.
         plan_slot_spread(body: SpreadSlots) -> SlotsPlan | 409
             = POST "/v1/slots/spread/plan", VIEWER, UNAUDITED, slots::plan_spread;
+        /// Add shards, and redistribute the slots over all. Repeating the request resumes it.
+        add_shards(body: AddShards) -> Done | 409
+            = POST "/v1/shards/add", OPERATOR, writes("shards.add"), slots::add_shards;
+        /// Preview adding shards.
+        plan_added_shards(body: AddShards) -> SlotsPlan | 409
+            = POST "/v1/shards/add/plan", VIEWER, UNAUDITED, slots::plan_shards;
         /// Stop a slot move. Slots that have not moved yet stay in their shard.
         stop_slot_move(body: StopSlots) -> Done | 409
             = POST "/v1/slots/stop", OPERATOR, writes("slots.stop"), slots::stop;

@@ -1,7 +1,7 @@
 //! Requests to move slots between shards.
 
 use super::{Answer, Body, DONE, Node};
-use crate::api::{Done, MoveSlots, ShardSlots, SlotsPlan, SlotsWanted, SpreadSlots, StopSlots};
+use crate::api::{AddShards, Done, MoveSlots, ShardSlots, SlotsPlan, SlotsWanted, SpreadSlots, StopSlots};
 use axum::Json;
 use sojourn_cluster::admin::{AdminError, rebalance::foresee_slots};
 use sojourn_core::{
@@ -18,7 +18,7 @@ pub async fn move_slots(node: Node, Body(wanted): Body<MoveSlots>) -> Answer<Slo
 
 pub async fn plan(node: Node, Body(wanted): Body<MoveSlots>) -> Answer<SlotsPlan> {
     let (first, last) = slots(wanted)?;
-    preview(&node, RegionCommand::MoveSlots { from: ShardId(wanted.from), to: ShardId(wanted.to), first, last })
+    preview(&node, vec![RegionCommand::MoveSlots { from: ShardId(wanted.from), to: ShardId(wanted.to), first, last }])
 }
 
 pub async fn spread(node: Node, Body(SpreadSlots { over }): Body<SpreadSlots>) -> Answer<Done> {
@@ -28,10 +28,20 @@ pub async fn spread(node: Node, Body(SpreadSlots { over }): Body<SpreadSlots>) -
 }
 
 pub async fn plan_spread(node: Node, Body(SpreadSlots { over }): Body<SpreadSlots>) -> Answer<SlotsPlan> {
-    preview(&node, RegionCommand::SpreadSlots { over })
+    preview(&node, vec![RegionCommand::SpreadSlots { over }])
 }
 
-fn preview(node: &Node, wanted: RegionCommand) -> Answer<SlotsPlan> {
+pub async fn add_shards(node: Node, Body(AddShards { total }): Body<AddShards>) -> Answer<Done> {
+    tracing::info!(target: "audit", total, "adding shards");
+    node.admin.operator.grow(total).await?;
+    Ok(DONE)
+}
+
+pub async fn plan_shards(node: Node, Body(AddShards { total }): Body<AddShards>) -> Answer<SlotsPlan> {
+    preview(&node, node.admin.operator.plan_growth(total).await?)
+}
+
+fn preview(node: &Node, wanted: Vec<RegionCommand>) -> Answer<SlotsPlan> {
     let shards = foresee_slots(&node.backend.region(), wanted)?;
     let shards = shards.into_iter().map(|(shard, (now, then))| ShardSlots { shard: shard.0, now, then });
     Ok(Json(SlotsPlan { shards: shards.collect() }))

@@ -319,7 +319,7 @@ impl From<RegionStatus> for Status {
             members: members.into_values().map(|member| Member::of(member, &region.zones)).collect(),
             groups: all.iter().map(|(group, status)| Group::of(*group, status, &region.slots, &name)).collect(),
             slot_moves: SlotMove::all(&region.slot_moves, slots_wait),
-            advice: advice.map(Advice::from),
+            advice: advice.map(|advice| Advice::of(advice, region.shard_count())),
             other_secret: other_secret.map(str::to_owned),
             secret_since,
             findings: Vec::new(),

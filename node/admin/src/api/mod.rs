@@ -60,7 +60,7 @@ pub use session::{
     RevokeUser, RevokedUser, Session, SetTtl, Which,
 };
 pub(crate) use session::{life_name, version_name};
-pub use slots::{MoveSlots, ShardSlots, SlotMove, SlotsPlan, SlotsWanted, SpreadSlots, StopSlots};
+pub use slots::{AddShards, MoveSlots, ShardSlots, SlotMove, SlotsPlan, SlotsWanted, SpreadSlots, StopSlots};
 pub use slow::SlowOperations;
 pub use trace::{SessionTrace, TraceSession, TracedRegion, TracedReplica};
 pub use transfer::{

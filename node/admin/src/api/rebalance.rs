@@ -11,6 +11,8 @@ use sojourn_core::{NodeId, node_count, placement::GroupName, rebalancing::Planne
 pub struct Advice {
     /// Recommended number of nodes.
     pub wanted: u32,
+    /// Recommended number of shards, if another node would get no replica without more of them.
+    pub shards_wanted: Option<u32>,
     /// Number of nodes when evaluated, excluding draining ones.
     pub nodes: u32,
     /// `settling`: replicas are moving or a node has not reported its load. `least`: each replica needs a node.
@@ -122,8 +124,9 @@ pub(super) fn percent(permille: u16) -> f64 {
     f64::from(permille) / 10.0
 }
 
-impl From<node_count::Advice> for Advice {
-    fn from(node_count::Advice { wanted, situation, reason }: node_count::Advice) -> Self {
+impl Advice {
+    pub(super) fn of(advice: node_count::Advice, shards: u32) -> Self {
+        let node_count::Advice { wanted, situation, reason } = advice;
         let reason = match reason {
             node_count::Reason::Busy => "busy",
             node_count::Reason::Idle => "idle",
@@ -132,7 +135,13 @@ impl From<node_count::Advice> for Advice {
             node_count::Reason::Least => "least",
         };
         let busy_percent = situation.busy_permille.map(percent);
-        Self { wanted, nodes: situation.nodes, reason: reason.to_owned(), busy_percent }
+        Self {
+            wanted,
+            shards_wanted: advice.shards_wanted(shards),
+            nodes: situation.nodes,
+            reason: reason.to_owned(),
+            busy_percent,
+        }
     }
 }
 

@@ -76,6 +76,15 @@ pub struct SpreadSlots {
     pub over: u32,
 }
 
+/// A higher number of shards.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct AddShards {
+    /// Number of shards afterwards, up to 256.
+    pub total: u32,
+}
+
 /// The slot move to stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

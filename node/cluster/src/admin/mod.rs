@@ -1,5 +1,6 @@
 //! What operators may do with a region, from any of its nodes.
 
+mod growth;
 pub mod rebalance;
 pub(crate) mod restore;
 pub mod session_move;

@@ -76,18 +76,23 @@ pub(crate) fn foresee_with(mut status: RegionStatus, what_if: WhatIf) -> Result<
 }
 
 /// For each shard, how many slots it has now, and how many it would have after all pending moves and the `wanted`
-/// one.
+/// commands.
 ///
 /// # Errors
 /// The region would refuse the move.
-pub fn foresee_slots(region: &RegionState, wanted: RegionCommand) -> Result<BTreeMap<ShardId, (u32, u32)>, AdminError> {
+pub fn foresee_slots(
+    region: &RegionState,
+    wanted: Vec<RegionCommand>,
+) -> Result<BTreeMap<ShardId, (u32, u32)>, AdminError> {
     let mut then = region.clone();
-    if let RegionOutcome::Refused(refusal) = then.apply(wanted) {
-        return Err(refusal.into());
+    for command in wanted {
+        if let RegionOutcome::Refused(refusal) = then.apply(command) {
+            return Err(refusal.into());
+        }
     }
     let moves: Vec<_> = then.slot_moves.wanted.iter().map(|(number, wanted)| (*number, wanted.left.clone())).collect();
     for (number, slots) in moves {
         then.apply(RegionCommand::ServeSlots { number, slots });
     }
-    Ok(region.shards().map(|shard| (shard, (region.slots.count(shard), then.slots.count(shard)))).collect())
+    Ok(then.shards().map(|shard| (shard, (region.slots.count(shard), then.slots.count(shard)))).collect())
 }

@@ -1,7 +1,7 @@
 //! Operations on all sessions of a namespace in this region. Clients and other regions request them, and this region
 //! itself after the world has dropped a namespace.
 
-use super::{Backend, Unavailable, asking, holding};
+use super::{Backend, REQUEST_TIMEOUT, RETRY_PAUSE, Unavailable, asking, holding, shard_set};
 use futures::future::BoxFuture;
 use sojourn_core::{
     Command, Key, NamespaceId, Op, Outcome, RegionId, Rules, ShardId, Slot, SlotTable, Stamp,
@@ -11,6 +11,7 @@ use sojourn_core::{
 };
 use sojourn_proto::{wire_enum, wire_struct};
 use std::collections::BTreeMap;
+use tokio::time::{Instant, sleep};
 
 /// How far the clocks of shard leaders may be ahead of this node's. A clear adds this to the time of the call, so
 /// that it covers every session created before.
@@ -85,7 +86,7 @@ impl BulkOperation {
         self.check_open(backend)?;
         let command = |key: &Key| Command::new(key.clone(), self.rules, self.op.clone());
         // One shard's failure does not stop the others: the more sessions end, the better.
-        let (mut ended, mut failure) = (0, None);
+        let (mut ended, mut failure, mut outdated_since) = (0, None, None);
         loop {
             let region = backend.region();
             let mut left: Vec<Key> = shard_keys(&region.slots, self.namespace).into_values().collect();
@@ -101,11 +102,24 @@ impl BulkOperation {
                     }
                 }
             }
+            if let Some(failure) = failure {
+                return Err(failure);
+            }
             // If slots have moved meanwhile, a key may have selected another shard, and sessions may have been missed in
             // both: begin again with new keys.
-            if failure.is_some() || backend.region().slot_moves.changes == region.slot_moves.changes {
-                return failure.map_or(Ok(ended), Err);
+            if backend.region().slot_moves.changes != region.slot_moves.changes {
+                outdated_since = None;
+                continue;
             }
+            if shard_set::is_complete(backend, &holding(&region.slots)).await? {
+                return Ok(ended);
+            }
+            if outdated_since.get_or_insert_with(Instant::now).elapsed() >= REQUEST_TIMEOUT {
+                return Err(Unavailable::Undecided(
+                    "this node has not learned of an added shard yet: retry, or use another node".to_owned(),
+                ));
+            }
+            sleep(RETRY_PAUSE).await;
         }
     }
 

@@ -9,6 +9,7 @@ pub mod json;
 pub mod moving;
 pub mod pages;
 pub mod programs;
+pub(crate) mod shard_set;
 pub mod subscribers;
 pub mod turn;
 pub mod user_sessions;

@@ -103,7 +103,11 @@ impl Host {
     /// node has waited for its first lease, holds all of its shards, knows their leaders and is not stopping.
     pub fn is_ready(&self) -> bool {
         let region = self.region();
-        let led = |shard: &ShardId| self.shards.get(*shard).is_some_and(|shard| shard.group.leader().is_some());
+        // Clients do not need a shard that was just added.
+        let led = |shard: &ShardId| {
+            region.forming.contains(shard)
+                || self.shards.get(*shard).is_some_and(|shard| shard.group.leader().is_some())
+        };
         // Who is ready is given shards to lead, and would refuse their requests without a lease.
         let may_answer = self.router().is_ok() && !self.leases.is_first_awaited();
         region.world != 0 && may_answer && !self.is_stopping() && self.placed_here(&region).iter().all(led)
@@ -140,7 +144,7 @@ impl Host {
         self.founded().await;
         let region = self.region();
         self.shards.until_held(&self.placed_here(&region)).await;
-        for (_, shard) in self.shards.all() {
+        for (_, shard) in self.shards.all().into_iter().filter(|(id, _)| !region.forming.contains(id)) {
             // A wait without a timeout fails only when the group stops.
             let wait = shard.group.raft().wait(None);
             let _stopped = wait.metrics(|metrics| metrics.current_leader.is_some(), "a leader").await;

@@ -7,7 +7,7 @@
 use super::{delegation::Delegation, join::is_removed, leader_balance::Balance};
 use crate::{
     controller::{Controller, Next, Schedule, StepResult},
-    host::{Ended, Host},
+    host::{Ended, Host, options::shard_of},
     metadata::Metadata,
     status::Reporter,
 };
@@ -164,6 +164,13 @@ impl Members {
     async fn place(&self, region: &RegionState) -> Result<(), WriteError> {
         if !self.host.system.raft().is_leader() {
             return Ok(());
+        }
+        if !region.forming.is_empty() {
+            let settled = self.settled_groups(region).await.into_iter().filter_map(shard_of);
+            let shards = BTreeSet::from_iter(settled.filter(|shard| region.forming.contains(shard)));
+            if !shards.is_empty() {
+                self.metadata.change_once(&RegionCommand::ShardsFormed { shards }).await?;
+            }
         }
         let all = region.placement.keys().copied().collect();
         if plan_place(region, &all).is_none() {

@@ -20,7 +20,7 @@ use sojourn_consensus::{
 };
 use sojourn_core::{NodeId, placement::GroupName, region::Member};
 use sojourn_proto::wire::{decode_all, encode};
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 /// How long a leader may take for a mark.
 const MARK_TIMEOUT: Duration = Duration::from_secs(3);
@@ -125,7 +125,9 @@ impl Membership {
                 voters.len()
             )));
         }
-        let of_region = join_all(placement.keys().map(|group| self.mark_of(&status, *group, node)));
+        // Other nodes may know shards that were added since this one last heard from the system group.
+        let groups = BTreeSet::from_iter(placement.keys().chain(status.groups.keys()));
+        let of_region = join_all(groups.into_iter().map(|group| self.mark_of(&status, *group, node)));
         let (of_region, of_control) = join(of_region, self.control_mark(node)).await;
         of_region.into_iter().chain(of_control).collect::<Result<_, _>>().map_err(NotRebuilt::Later)
     }

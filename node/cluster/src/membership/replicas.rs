@@ -105,7 +105,8 @@ impl Replicas {
             let held = self.host.shards.get(shard);
             match (voters.contains(&this), held) {
                 (true, None) if admitted => {
-                    let is_founder = self.host.options.founder && region.as_founded.contains(name);
+                    let is_founder = self.host.options.founder && region.as_founded.contains(name)
+                        || region.forming.contains(&shard);
                     let held = self.start_shard(shard, is_founder.then(|| voters.clone())).await?;
                     held.group.machine().name_feed(FeedId(region.world as u64));
                 }

@@ -61,6 +61,8 @@ fn shows(state: &RegionState, command: &RegionCommand) -> bool {
             let is_this = |wanted: &WantedMove| wanted.from == *from && wanted.to == *to && wanted.left.contains(last);
             state.slots.shard(*first) == *to || wanted().any(is_this)
         }
+        RegionCommand::AddShards { shards } => shards.keys().all(|shard| shard.0 < state.shard_count()),
+        RegionCommand::ShardsFormed { shards } => state.forming.is_disjoint(shards),
         RegionCommand::SpreadSlots { over } => !state.slot_moves.wanted.is_empty() || state.is_spread(*over),
         RegionCommand::ServeSlots { number, slots } => {
             let wanted = state.slot_moves.wanted.get(number);

@@ -6,6 +6,8 @@
 //! by the new shard as soon as it has what changed meanwhile. Then the slot table is changed, and only after that
 //! does the old shard forget the slots, so that in between it can tell callers where they are.
 
+mod seeding;
+
 use crate::{
     backend::Unavailable,
     controller::{self, Controller, Schedule, StepResult},
@@ -57,6 +59,8 @@ enum Postponed {
     Deposed,
     #[error("the shards of the slot migration are making no progress")]
     Restless,
+    #[error("an added shard has not elected a leader yet: check that its nodes are running")]
+    Forming,
     #[error("the slot migration is paused")]
     Paused,
     #[error("not every region is the primary for its own sessions, or not all shards have recorded that yet")]
@@ -107,6 +111,9 @@ impl SlotMigration {
         }
         let region = self.host.region();
         let Some((number, wanted)) = region.slot_moves.current() else { return Ok(false) };
+        if region.forming.contains(&wanted.to) {
+            return Err(Postponed::Forming);
+        }
         let slots: BTreeSet<Slot> =
             wanted.left.iter().copied().take(mem::replace(&mut self.at_once, SLOTS_TOGETHER_MIN)).collect();
         let carrier = SlotMover {
@@ -165,6 +172,7 @@ impl SlotMover<'_> {
     /// Moves the slots. Returns how many may move together the next time; `None` if that is not known, as an earlier
     /// leader had copied some of these.
     async fn run(mut self) -> Result<Option<usize>, Postponed> {
+        let mut is_seeded = false;
         for _look in 0..LOOKS_MAX {
             if !self.host.system.raft().is_leader() {
                 return Err(Postponed::Deposed);
@@ -178,6 +186,16 @@ impl SlotMover<'_> {
             // A pause does not apply to frozen slots, as nobody could use them until it ends.
             if region.rebalancing.paused && !is_frozen {
                 return Err(Postponed::Paused);
+            }
+            let is_added = region.slots.count(self.moved.to) == 0;
+            if is_added && !is_seeded && !is_frozen && self.host.is_world_settled() {
+                // Most of the work, while clients do not wait for it.
+                self.seed().await?;
+                is_seeded = true;
+                continue;
+            }
+            if is_added && todo.at_target.iter().any(|(_, step)| matches!(step, SlotStep::Adopt { .. })) {
+                self.seed().await?;
             }
             if (rights != rights_there || !self.host.is_world_settled()) && !is_frozen {
                 return Err(Postponed::Unsettled);

@@ -182,7 +182,10 @@ impl Reporter {
     pub fn node_status(&self) -> NodeStatus {
         let (log, room_bytes) = (self.log.statistics(), self.log.room_bytes());
         let shards = self.host.shards.all();
-        let lacks_lease = shards.iter().any(|(_, held)| !held.group.machine().vouches(&self.host.leases));
+        // A shard without slots takes no part in failovers, so its epochs may be outdated.
+        let has_slots = |shard| self.host.region().slots.count(shard) > 0;
+        let lacks_lease =
+            shards.iter().any(|(id, held)| !held.group.machine().vouches(&self.host.leases) && has_slots(*id));
         let shards = shards.iter().map(|(shard, held)| (GroupName::Shard(*shard), held.group.figures()));
         let system = (GroupName::System, self.host.system.figures());
         let Load { busy_permille, advice } = *self.load.lock();

@@ -5,6 +5,7 @@ pub(crate) mod clocks;
 mod coalescing;
 pub(crate) mod encoding;
 pub(crate) mod feeds;
+mod growth;
 mod isolation;
 pub(crate) mod joining;
 pub(crate) mod killed_leaders;

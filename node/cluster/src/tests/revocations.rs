@@ -55,7 +55,7 @@ fn rules() -> Rules {
     Policy::default().rules(false)
 }
 
-async fn login(world: &World, number: u64, user: &[u8]) {
+pub(super) async fn login(world: &World, number: u64, user: &[u8]) {
     let owner = Some(Box::new(Owner { user: user.into(), revocation_epoch: 0, labels: BTreeMap::new() }));
     let fields = Fields::new();
     let op = Op::Create { kind: Kind::Hash, fields, expiry: Expiry::Default, absolute_deadline: None, owner };

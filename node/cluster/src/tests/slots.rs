@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 impl World {
     /// The running machine that leads the system group.
-    fn coordinator(&self) -> Option<u64> {
+    pub(super) fn coordinator(&self) -> Option<u64> {
         let leads = |running: &Running| running.node.host.system.raft().is_leader();
         self.running.iter().find(|(_, running)| leads(running)).map(|(number, _)| *number)
     }
@@ -21,7 +21,7 @@ impl World {
     }
 
     /// Whether no node knows of pending moves.
-    fn rests(&self) -> bool {
+    pub(super) fn rests(&self) -> bool {
         self.running.values().all(|running| running.node.store.region().slot_moves.wanted.is_empty())
     }
 

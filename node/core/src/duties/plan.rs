@@ -127,6 +127,8 @@ fn next(world: &ControlState, home: &Region, here: RegionId, shards: &BTreeMap<S
             match handover.reports.contains_key(&here) {
                 _ if !is_asked => None,
                 _ if !has_promised => promise(handover.holders.clone()),
+                // An added shard that has not reported may not have promised either.
+                false if !ShardReport::are_complete(shards) => promise(handover.holders.clone()),
                 false => Some(Duty::Report { home: id, epoch }),
                 true => None,
             }

@@ -1,12 +1,12 @@
 //! What the planners know about a shard.
 
 use crate::{
-    NamespaceId, RegionId, Stamp, State,
+    NamespaceId, RegionId, ShardId, Stamp, State,
     change_feed::{FeedCursor, FeedId},
     change_stream::{Progress, Source},
     state::{Right, Tombs},
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The state of a shard, as its leader reports it.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -31,6 +31,8 @@ pub struct ShardReport {
     pub slots_changed_at: u64,
     /// Whether some of its slots came from another shard, or went to one.
     pub has_moved: bool,
+    /// See [`State::recipients`].
+    pub recipients: BTreeSet<ShardId>,
     /// Whether some of its slots are being moved, so that another shard may have newer data.
     pub is_parted: bool,
     /// Regions whose changes this shard may lack, because some of its slots came from another shard, and the stamp up
@@ -56,6 +58,11 @@ pub struct ShardReport {
 pub type SessionsByHome = BTreeMap<RegionId, BTreeMap<NamespaceId, u64>>;
 
 impl ShardReport {
+    /// Whether these are the reports of all shards that serve slots. The node that collected them may not have known an added one.
+    pub fn are_complete(reports: &BTreeMap<ShardId, Self>) -> bool {
+        reports.values().flat_map(|report| &report.recipients).all(|shard| reports.contains_key(shard))
+    }
+
     /// The report of a shard with this state at `now`, whose change feed ends at `end`. The fields that come from the
     /// leader's memory have their defaults.
     pub fn of(state: &State, end: FeedCursor, now: Stamp) -> Self {
@@ -70,6 +77,7 @@ impl ShardReport {
             copied: state.copied().clone(),
             slots_changed_at: 0,
             has_moved: !state.holds().is_empty(),
+            recipients: state.recipients(),
             is_parted: state.is_parted(),
             lags_behind: state.incomplete_regions().collect(),
             logged_up_to: BTreeMap::new(),

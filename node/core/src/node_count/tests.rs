@@ -48,6 +48,13 @@ fn there_are_never_fewer_nodes_than_replicas() {
     assert_eq!(advisor.judge(Situation { settled: false, ..of(2, 10) }).wanted, 3);
 }
 
+#[test]
+fn shards_are_advised_once_another_node_would_be_idle() {
+    let advised = |nodes, busy, shards| Advisor::default().judge(of(nodes, busy)).shards_wanted(shards);
+    assert_eq!([advised(11, 900, 4), advised(13, 500, 4), advised(768, 900, 256)], [None; 3]);
+    assert_eq!([advised(12, 900, 4), advised(30, 900, 4), advised(600, 900, 200)], [8, 11, 256].map(Some));
+}
+
 proptest! {
     /// An autoscaler that follows the advice reaches a stable number of nodes if the load is constant.
     #[test]

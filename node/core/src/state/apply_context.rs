@@ -115,6 +115,7 @@ impl ApplyContext<'_> {
             Op::StartOver => self.start_over(),
             Op::Adopt { mode_version } => Ok(self.adopt(mode_version)),
             Op::Slot { slot, step } => self.slot_step(slot, step),
+            Op::Seed { seed } => Ok(self.take_seed(*seed)),
             Op::TakeSlots { number, page } => self.take_slots(number, *page),
             _other => Err(Refusal::WrongKind),
         }

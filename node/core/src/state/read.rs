@@ -97,7 +97,9 @@ impl State {
                     None => (&nothing, 0),
                 };
                 let bounds = FeedBounds { entries_max, bytes_max: SLOT_PAGE_BYTES };
-                Answer::Slots(Box::new(self.slot_page(slots, *since, after.as_ref(), bounds)))
+                let mut page = self.slot_page(slots, *since, after.as_ref(), bounds);
+                page.seed = copy.is_none().then(|| Box::new(self.seed()));
+                Answer::Slots(Box::new(page))
             }
         };
         (answer, None)

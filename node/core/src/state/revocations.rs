@@ -359,6 +359,7 @@ impl State {
             RevocationsOf::Erasures { with_remains } => {
                 RevocationPage { erasures: self.erasures(*with_remains), ..RevocationPage::default() }
             }
+            RevocationsOf::Recipients => RevocationPage { recipients: self.recipients(), ..RevocationPage::default() },
             RevocationsOf::Parts(parts) => {
                 let of_part =
                     |part: &u8| self.revocations.known.range((*part, NamespaceId(0))..=(*part, NamespaceId(u32::MAX)));

@@ -83,6 +83,8 @@ pub struct SlotPage {
     /// For each sender, the sequence below which it retries nothing; comes with `belongings`. The answers to these
     /// requests are forgotten, so nothing else would keep the target from applying a delayed copy of one.
     pub settled: Vec<(u64, u64)>,
+    /// What an added shard would inherit from this one; only if no records were requested.
+    pub seed: Option<Box<super::ShardSeed>>,
 }
 
 /// The state of a shard's slots that were ever moved.
@@ -93,6 +95,8 @@ pub(super) struct Slots {
     pub aside: Records,
     /// Everything else that belongs to these slots.
     pub belongings: BTreeMap<Slot, SlotMetadata>,
+    /// The shards that have taken slots from this one since format 14.
+    pub recipients: BTreeSet<ShardId>,
 }
 
 /// The range of keys of one slot.
@@ -364,13 +368,16 @@ impl ApplyContext<'_> {
             SlotStep::Arrive(_) | SlotStep::Drop { .. } | SlotStep::Abandon { .. } => self.state.forget_aside(slot),
             SlotStep::Leave(_) => {}
         }
+        if matches!(step, SlotStep::Drop { .. }) && self.state.edition >= Edition::Format14 {
+            self.state.slots.recipients.extend(hold.elsewhere());
+        }
         self.state.slots.holds.insert(slot, after);
         Ok(Outcome::Done)
     }
 
     /// Stores a page of slots that are arriving by a move.
     pub(super) fn take_slots(&mut self, number: u64, page: SlotPage) -> Result<Outcome, Refusal> {
-        let SlotPage { holds, as_of: _, rights: _, after, until, records, others, belongings, settled } = page;
+        let SlotPage { holds, as_of: _, rights: _, after, until, records, others, belongings, settled, seed: _ } = page;
         let arrives = |slot: &Slot| matches!(self.state.slots.holds.get(slot), Some(SlotState::Arriving { from, .. }) if from.number == number);
         let slots: BTreeMap<Slot, Option<SlotState>> = holds.into_iter().collect();
         if !slots.keys().all(arrives) || !records.iter().all(|(key, _)| slots.contains_key(&key.slot())) {
@@ -404,11 +411,12 @@ impl Slots {
     pub(super) fn restore(
         holds: BTreeMap<Slot, SlotState>,
         belongings: BTreeMap<Slot, SlotMetadata>,
+        recipients: BTreeSet<ShardId>,
         records: &mut Records,
     ) -> Self {
         let not_served = holds.iter().filter(|(_, hold)| !hold.serves());
         let aside = not_served.flat_map(|(slot, _)| records.take_out(span(*slot)));
         let aside = aside.map(|(key, record)| (key, Arc::unwrap_or_clone(record))).collect();
-        Self { holds, aside, belongings }
+        Self { holds, aside, belongings, recipients }
     }
 }

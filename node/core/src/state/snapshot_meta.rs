@@ -10,13 +10,16 @@ use super::{
 };
 use crate::{
     change_stream::{Progress, Source},
-    ids::{Key, RegionId, SLOTS, Slot, Stamp},
+    ids::{Key, RegionId, SLOTS, ShardId, Slot, Stamp},
     residency::Residency,
     session::Record,
     slot_move::SlotState,
     tombstones::Collectable,
 };
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// The state of a shard without its records.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -63,6 +66,8 @@ pub struct Meta {
     pub copied: BTreeMap<RegionId, Stamp>,
     /// The transactions that other regions may lack.
     pub transactions: Vec<Transaction>,
+    /// The shards that have taken slots from this one.
+    pub recipients: BTreeSet<ShardId>,
 }
 
 impl State {
@@ -96,6 +101,7 @@ impl State {
             clears: self.clears.clone(),
             copied: self.copied.clone(),
             transactions: self.transactions.iter().cloned().collect(),
+            recipients: self.slots.recipients.clone(),
         }
     }
 
@@ -123,10 +129,11 @@ impl State {
             clears,
             copied,
             transactions,
+            recipients,
         } = meta;
         let mut warmth = FieldCache::default();
         let mut records = records.into_iter().inspect(|(_, record)| warmth.enter(record)).collect();
-        let slots = Slots::restore(holds, belongings, &mut records);
+        let slots = Slots::restore(holds, belongings, recipients, &mut records);
         let index = Index::of(&records);
         let answers = AnswerStore::of(answers);
         let (revocations, sequences) = (Revocations::of(revocations), sequences.into_iter().collect());

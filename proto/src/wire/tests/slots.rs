@@ -87,6 +87,7 @@ fn what_goes_with_a_slot_survives() {
         others: vec![key("b")],
         belongings: vec![(slot(5), belongings)],
         settled: vec![(7, 300)],
+        seed: Some(Box::default()),
     };
     holds(&Op::TakeSlots { number: 300, page: Box::new(page.clone()) });
     holds(&Op::Slot { slot: slot(5), step: SlotStep::Leave(moved) });

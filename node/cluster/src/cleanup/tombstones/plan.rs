@@ -6,6 +6,7 @@ use sojourn_core::{
     change_feed::FeedId,
     change_stream::Source,
     control::{ControlState, Phase, Region},
+    duties::ShardReport,
     state::Right,
     tombstones::{Collectable, Feed, Progress},
 };
@@ -46,7 +47,9 @@ pub(crate) fn begin(
     }
     for region in world.regions.values().filter(|region| !without.contains(&region.id)) {
         let survey = surveys.get(&region.id).ok_or(Unfit::Unheard(region.id))?;
-        if holding(&survey.slots) != survey.shards.keys().copied().collect() {
+        if holding(&survey.slots) != survey.shards.keys().copied().collect()
+            || !ShardReport::are_complete(&survey.shards)
+        {
             return Err(Unfit::Unheard(region.id));
         }
         for (shard, standing) in &survey.shards {
