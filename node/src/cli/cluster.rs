@@ -1,5 +1,6 @@
 //! `sojourn cluster`: shows and changes the region's nodes and Raft groups.
 
+mod add_shards;
 mod drain;
 mod ok_to_stop;
 mod remains;
@@ -69,6 +70,11 @@ enum Act {
     MoveSlots(MoveSlotsArgs),
     /// Spread the slots over a number of shards; nodes with more threads can serve more shards in parallel
     Spread(SpreadArgs),
+    /// Add shards to the running region, and spread the slots over all of them
+    ///
+    /// The region finishes the work by itself. Run the command again to follow it, or to resume after an error or a cancelled
+    /// move. Shards cannot be removed.
+    AddShards(add_shards::AddShardsArgs),
     /// Recommend a node count for the region's current load, for autoscalers
     Advice(Shown),
     /// Print the order in which to restart the nodes in a rolling restart
@@ -115,6 +121,7 @@ pub async fn run(args: ClusterArgs) -> anyhow::Result<()> {
         Act::Rebalance(args) => rebalance::run(&client, args).await,
         Act::MoveSlots(args) => slots::run(&client, args).await,
         Act::Spread(args) => slots::spread(&client, args).await,
+        Act::AddShards(args) => add_shards::run(&client, args).await,
         Act::Advice(shown) => rebalance::advise(&client, shown).await,
         Act::RestartPlan(shown) => upgrade::plan(&client, shown).await,
         Act::OkToStop(args) => ok_to_stop::run(&client, args).await,

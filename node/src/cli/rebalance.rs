@@ -58,9 +58,12 @@ fn advised(advice: Option<&Advice>) -> String {
             .to_owned();
     };
     let busy = advice.busy_percent.map_or_else(|| "unknown".to_owned(), |busy| format!("{busy:.1}%"));
+    let shards = advice.shards_wanted.map_or_else(String::new, |total| {
+        format!("Another node would get no replica. First run `sojourn cluster add-shards --total {total}`.\n")
+    });
     format!(
         "Recommended nodes: {}; current nodes: {} ({}). Average CPU usage in the minute before the evaluation: \
-         {busy}.\n",
+         {busy}.\n{shards}",
         advice.wanted,
         advice.nodes,
         match advice.reason.as_str() {

@@ -72,7 +72,11 @@ pub async fn run(client: &Client, args: MoveSlotsArgs) -> anyhow::Result<()> {
 }
 
 /// Waits until these moves are over.
-async fn follow_moves(client: &Client, follow: FollowArgs, which: impl Fn(&SlotMove) -> bool) -> anyhow::Result<()> {
+pub(super) async fn follow_moves(
+    client: &Client,
+    follow: FollowArgs,
+    which: impl Fn(&SlotMove) -> bool,
+) -> anyhow::Result<()> {
     let look = async |client: &Client| {
         let mut moves = client.call(operations::get_rebalance()).await?;
         moves.slot_moves.retain(&which);
@@ -133,7 +137,7 @@ pub async fn spread(client: &Client, args: SpreadArgs) -> anyhow::Result<()> {
 }
 
 /// What a move of slots does.
-fn foreseen(plan: &SlotsPlan) -> String {
+pub(super) fn foreseen(plan: &SlotsPlan) -> String {
     let moved: u32 = plan.shards.iter().map(|shard| shard.now.saturating_sub(shard.then)).sum();
     let share = f64::from(moved) * 100.0 / f64::from(sojourn_core::ids::SLOTS);
     format!(

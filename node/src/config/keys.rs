@@ -110,7 +110,7 @@ pub const KEYS: &[Key] = &[
         "region.shards",
         Form::Number(1, 256),
         Some("4"),
-        "Number of shards (Raft groups for sessions); fixed at bootstrap",
+        "Number of shards (Raft groups for sessions) at bootstrap. Raise with `sojourn cluster add-shards`",
     ),
     typed(
         "region.spread",

@@ -23,7 +23,14 @@ pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
         if let Some(advice) = region.status.advice.as_ref().filter(|advice| advice.reason == "busy") {
             let (busy, wanted, nodes) = (advice.busy_percent.unwrap_or_default(), advice.wanted, advice.nodes);
             let problem = format!("CPU usage in {name} is {busy:.0}%: scale from {nodes} to {wanted} nodes.");
-            findings.push(kinds::BUSY.warning(name, problem, remedy::join(region)));
+            findings.push(match advice.shards_wanted {
+                None => kinds::BUSY.warning(name, problem, remedy::join(region)),
+                Some(total) => kinds::BUSY.warning(
+                    name,
+                    format!("{problem} Add shards first, or the new node gets no replica."),
+                    remedy::sojourn(&format!("cluster add-shards --total {total}"), region),
+                ),
+            });
         }
         findings.extend(region_waits(region, stats));
         findings.extend(clients::shared_connection(region, stats));
