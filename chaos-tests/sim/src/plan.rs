@@ -183,6 +183,11 @@ impl Plan {
         self.regions > 1 && (self.shifts_often() || sometimes)
     }
 
+    /// Whether regions also get more shards meanwhile.
+    pub fn adds_shards(&self) -> bool {
+        self.is_unscripted() && self.shifts_slots() && self.draws("added shards", 2, 3)
+    }
+
     /// Whether they do so all the time.
     pub fn shifts_often(&self) -> bool {
         matches!(self.stress, Some("turned-slots-stand" | "pieces-in-any-order"))

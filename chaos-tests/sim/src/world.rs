@@ -65,6 +65,7 @@ pub struct World {
     under_way: Arc<RwLock<()>>,
     /// A machine that clients leave alone.
     reserved: Mutex<Option<usize>>,
+    shards_seen: Mutex<u32>,
     snapshot_entries: u64,
     unsaved_age_max: Duration,
     memory_bytes_max: u64,
@@ -195,6 +196,7 @@ impl World {
             suspended: suspended.clone(),
             under_way: Arc::default(),
             reserved: Mutex::default(),
+            shards_seen: Mutex::new(seat.shards),
             seat,
             snapshot_entries: rng.random_range(15..=120),
             unsaved_age_max: Duration::from_millis(rng.random_range(200..4_000)),
@@ -309,7 +311,15 @@ impl World {
 
     /// All shards of the region.
     pub fn shards(&self) -> impl Iterator<Item = ShardId> + use<> {
-        (0..self.seat.shards).map(ShardId)
+        (0..self.shard_count()).map(ShardId)
+    }
+
+    /// The most shards that any of its nodes was seen to know.
+    pub fn shard_count(&self) -> u32 {
+        let known = self.all_running().map(|running| running.node.store.region().shard_count());
+        let mut seen = self.shards_seen.lock();
+        *seen = known.fold(*seen, u32::max);
+        *seen
     }
 
     /// Says from now on whether a machine may run.

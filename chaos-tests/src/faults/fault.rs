@@ -32,6 +32,8 @@ pub enum Fault {
     Neighbour(Noise),
     TransferLeader,
     MoveSessions,
+    /// Grows the region to so many shards, and kills the node while slots move.
+    AddShards(usize),
     Drain,
     PlannedFailover,
 }
@@ -91,7 +93,12 @@ impl Fault {
         );
         let needs_peers = match self {
             Self::Kill(nodes) | Self::Freeze(nodes) => nodes != Nodes::Region,
-            Self::Restart(_) | Self::Upgrade | Self::WrongClock | Self::FullDisk(_) | Self::TransferLeader => true,
+            Self::Restart(_)
+            | Self::Upgrade
+            | Self::WrongClock
+            | Self::FullDisk(_)
+            | Self::AddShards(_)
+            | Self::TransferLeader => true,
             _ => is_local,
         };
         match self {
@@ -120,6 +127,7 @@ impl Fault {
             Self::Kill(Nodes::Zone) => Nodes::Zone.hosts(host, nodes),
             Self::Kill(Nodes::One)
             | Self::Freeze(Nodes::One)
+            | Self::AddShards(_)
             | Self::FullDisk(_)
             | Self::Impair(Links::LocalPeers | Links::Node, Impairment::Cut) => vec![host],
             _ => Vec::new(),
@@ -133,6 +141,7 @@ impl Fault {
             Self::Bulk(_)
                 | Self::FullDisk(_)
                 | Self::Spike
+                | Self::AddShards(_)
                 | Self::Neighbour(Noise::Flood | Noise::Scans)
                 | Self::Upgrade
                 | Self::Flap

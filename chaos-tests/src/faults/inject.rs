@@ -103,6 +103,7 @@ impl Injector<'_> {
             Fault::Neighbour(noise) => self.generator(host).noise(noise, length).await?,
             Fault::TransferLeader => self.transfer_leader(host).await?,
             Fault::MoveSessions => self.move_sessions(at).await?,
+            Fault::AddShards(total) => self.add_shards(host, total, length).await?,
             Fault::Drain => {
                 self.operator.insist(host, "/v1/regions/drain", &json!({ "region": region, "draining": true })).await?;
                 sleep(length).await;
@@ -158,6 +159,36 @@ impl Injector<'_> {
             for &host in &hosts {
                 ensure!(self.operator.get(host, "/v1/upgrade").await?["finalized"] == true, "{host} is not finalized");
             }
+            Ok(())
+        })
+        .await
+    }
+
+    async fn add_shards(&self, victim: Host, total: usize, downtime: Duration) -> anyhow::Result<()> {
+        let asked = Host { node: (victim.node + 1) % self.cluster.network.nodes, ..victim };
+        let progress = async || {
+            let status = self.operator.get(asked, "/v1/status").await?;
+            let serving = items(&status["groups"]).iter().filter(|group| group["slots"].as_u64() > Some(0)).count();
+            anyhow::Ok((serving, status))
+        };
+        let (before, _) = progress().await?;
+        self.operator.insist(asked, "/v1/shards/add", &json!({ "total": total })).await?;
+        poll(4 * SETTLE_TIMEOUT, async || {
+            let (serving, status) = progress().await?;
+            ensure!(serving > before, "no added shard has slots");
+            ensure!(
+                items(&status["groups"]).iter().any(|group| group["leader"] == victim.to_string()),
+                "{victim} leads nothing"
+            );
+            Ok(())
+        })
+        .await?;
+        self.cluster.kill(&[victim])?;
+        sleep(downtime).await;
+        self.cluster.start(&[victim])?;
+        poll(4 * SETTLE_TIMEOUT, async || {
+            let (serving, status) = progress().await?;
+            ensure!(serving == total && items(&status["slot_moves"]).is_empty(), "slots are still moving");
             Ok(())
         })
         .await

@@ -95,6 +95,7 @@ pub const FURTHER: &[Row] = &[
     row("wrong-clock", 4, &[WrongClock], Contract::NODE_LOSS, "a clock is an hour off for 4 s"),
     row("leader-transfer", 1, &[TransferLeader], Contract::NODE_LOSS, "a shard gets another leader"),
     row("session-moves", 1, &[MoveSessions], Contract::WAIT, "sessions move to another region"),
+    row("add-shards", 5, &[AddShards(8)], Contract::WAIT, "a region grows from four shards to eight, and a leader is killed meanwhile"),
     row("drain", 5, &[Drain], Contract::WAIT, "a region is drained for 5 s"),
     at_control_leader(row("control-leader", 6, &[Kill(Nodes::One)], Contract::NODE_LOSS, "the control leader is killed")),
     row("region-paused", 2, &[Freeze(Nodes::Region)], Contract::WAIT, "a region is frozen for 2 s"),

@@ -223,6 +223,7 @@ fn answers(world: &Cluster, lines: &mut Lines) {
         ("/v1/rebalance", json!({})),
         ("/v1/rebalance/plan", json!({})),
         ("/v1/slots/spread/plan", json!({"over": 2})),
+        ("/v1/shards/add/plan", json!({"total": 8})),
         ("/v1/namespaces", json!({"namespace": NAMESPACE, "settings": {"db": "1"}})),
         ("/v1/migrations/check", json!({"store": store})),
         ("/v1/migrations", json!({"namespace": NAMESPACE, "store": store})),

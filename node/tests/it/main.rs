@@ -22,6 +22,7 @@ mod failover_policy;
 mod failover_wait;
 mod faults;
 mod geo;
+mod growth;
 mod handover;
 mod interface;
 mod large_collections;
