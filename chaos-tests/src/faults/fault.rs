@@ -32,6 +32,8 @@ pub enum Fault {
     Neighbour(Noise),
     TransferLeader,
     MoveSessions,
+    /// Grows the region to so many shards, and kills the node while slots move.
+    AddShards(usize),
     Drain,
     PlannedFailover,
 }
@@ -54,12 +56,15 @@ pub enum Links {
     LocalPeers,
     /// Between the node and all others.
     Node,
+    /// Between the nodes of its zone and all others.
+    Zone,
 }
 
 /// Nodes, relative to a [`Place`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Nodes {
     One,
+    Zone,
     Majority,
     Region,
 }
@@ -79,15 +84,21 @@ pub struct Abilities {
 impl Fault {
     /// What the fault needs and the run lacks.
     pub fn lacks(self, has: Abilities) -> Option<&'static str> {
-        let is_local =
-            self.links().is_some_and(|links| matches!(links, Links::LocalPair | Links::LocalPeers | Links::Node));
+        let is_local = self
+            .links()
+            .is_some_and(|links| matches!(links, Links::LocalPair | Links::LocalPeers | Links::Node | Links::Zone));
         let needs_packets = matches!(
             self,
             Self::Impair(_, Impairment::Loss(_) | Impairment::Mtu(_)) | Self::Drop(_, Disconnect::Forget)
         );
         let needs_peers = match self {
             Self::Kill(nodes) | Self::Freeze(nodes) => nodes != Nodes::Region,
-            Self::Restart(_) | Self::Upgrade | Self::WrongClock | Self::FullDisk(_) | Self::TransferLeader => true,
+            Self::Restart(_)
+            | Self::Upgrade
+            | Self::WrongClock
+            | Self::FullDisk(_)
+            | Self::AddShards(_)
+            | Self::TransferLeader => true,
             _ => is_local,
         };
         match self {
@@ -110,15 +121,17 @@ impl Fault {
         }
     }
 
-    /// Whether it takes a single node out without warning.
-    pub fn has_victim(self) -> bool {
-        matches!(
-            self,
+    /// The nodes that it takes out without warning, if their region goes on.
+    pub fn victims(self, host: Host, nodes: usize) -> Vec<Host> {
+        match self {
+            Self::Kill(Nodes::Zone) => Nodes::Zone.hosts(host, nodes),
             Self::Kill(Nodes::One)
-                | Self::Freeze(Nodes::One)
-                | Self::FullDisk(_)
-                | Self::Impair(Links::LocalPeers | Links::Node, Impairment::Cut)
-        )
+            | Self::Freeze(Nodes::One)
+            | Self::AddShards(_)
+            | Self::FullDisk(_)
+            | Self::Impair(Links::LocalPeers | Links::Node, Impairment::Cut) => vec![host],
+            _ => Vec::new(),
+        }
     }
 
     /// Whether it leaves data, settings or dead connections behind that would affect the next drill.
@@ -128,6 +141,7 @@ impl Fault {
             Self::Bulk(_)
                 | Self::FullDisk(_)
                 | Self::Spike
+                | Self::AddShards(_)
                 | Self::Neighbour(Noise::Flood | Noise::Scans)
                 | Self::Upgrade
                 | Self::Flap
@@ -154,6 +168,11 @@ impl Links {
             Self::LocalPair => from_node.filter(|path| path.is_local()).take(1).collect(),
             Self::LocalPeers => from_node.filter(|path| path.is_local()).collect(),
             Self::Node => from_node.collect(),
+            Self::Zone => {
+                let zone = Nodes::Zone.hosts(host, nodes);
+                let outside = Host::all(nodes).filter(|peer| !zone.contains(peer));
+                outside.flat_map(|peer| zone.iter().map(move |inside| Path::Nodes(*inside, peer))).collect()
+            }
         };
         one_way.into_iter().flat_map(|path| [path, path.back()]).collect()
     }
@@ -163,6 +182,9 @@ impl Nodes {
     pub fn hosts(self, first: Host, nodes: usize) -> Vec<Host> {
         let count = match self {
             Self::One => 1,
+            Self::Zone => {
+                return Host::of(first.region, nodes).filter(|host| host.zone(nodes) == first.zone(nodes)).collect();
+            }
             // Of every group with three replicas, wherever they are.
             Self::Majority => nodes - 1,
             Self::Region => nodes,

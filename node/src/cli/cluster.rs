@@ -1,5 +1,6 @@
 //! `sojourn cluster`: shows and changes the region's nodes and Raft groups.
 
+mod add_shards;
 mod drain;
 mod ok_to_stop;
 mod remains;
@@ -69,6 +70,11 @@ enum Act {
     MoveSlots(MoveSlotsArgs),
     /// Spread the slots over a number of shards; nodes with more threads can serve more shards in parallel
     Spread(SpreadArgs),
+    /// Add shards to the running region, and spread the slots over all of them
+    ///
+    /// The region finishes the work by itself. Run the command again to follow it, or to resume after an error or a cancelled
+    /// move. Shards cannot be removed.
+    AddShards(add_shards::AddShardsArgs),
     /// Recommend a node count for the region's current load, for autoscalers
     Advice(Shown),
     /// Print the order in which to restart the nodes in a rolling restart
@@ -115,6 +121,7 @@ pub async fn run(args: ClusterArgs) -> anyhow::Result<()> {
         Act::Rebalance(args) => rebalance::run(&client, args).await,
         Act::MoveSlots(args) => slots::run(&client, args).await,
         Act::Spread(args) => slots::spread(&client, args).await,
+        Act::AddShards(args) => add_shards::run(&client, args).await,
         Act::Advice(shown) => rebalance::advise(&client, shown).await,
         Act::RestartPlan(shown) => upgrade::plan(&client, shown).await,
         Act::OkToStop(args) => ok_to_stop::run(&client, args).await,
@@ -198,12 +205,15 @@ fn follower(replica: &Replica) -> String {
 }
 
 fn members(status: &Status) -> String {
-    let columns = ["NODE", ">ID", "STATE", ">UP", ">CPU", "LEADS", ">VOTES", "DISK", "REDIS CLIENTS", "GRPC", "HTTP"];
+    let has_zones = !status.zones().is_empty();
+    let mut columns =
+        vec!["NODE", ">ID", "STATE", ">UP", ">CPU", "LEADS", ">VOTES", "DISK", "REDIS CLIENTS", "GRPC", "HTTP"];
+    columns.extend(has_zones.then_some("ZONE"));
     let rows = status.members.iter().map(|member| {
         let Member { node, id, draining, addresses, up_ms, busy_percent, leads, votes_in, log, .. } = member;
         let notes = [draining.then(|| "draining".to_owned()), member.clock_ahead_ms.and_then(wrong_clock)];
         let state = notes.into_iter().flatten().fold(member.state.clone(), |state, note| format!("{state}, {note}"));
-        vec![
+        let mut row = vec![
             node.clone(),
             id.to_string(),
             state,
@@ -215,7 +225,9 @@ fn members(status: &Status) -> String {
             addresses.resp.clone(),
             addresses.grpc.clone(),
             addresses.http.clone(),
-        ]
+        ];
+        row.extend(has_zones.then(|| or_dash(member.zone.clone())));
+        row
     });
     format!("{}\n{}", headline(status), table(&columns, rows))
 }

@@ -84,6 +84,12 @@ pub const KEYS: &[Key] = &[
         None,
         "Advertised addresses, if not in `members`. Default: the listen addresses",
     ),
+    key(
+        "node.zone",
+        None,
+        "Availability zone or rack of this node. Set it on all nodes of a region, so that replicas are spread \
+         over zones",
+    ),
     key("node.data_dir", Some("data"), "Data directory"),
     typed("node.threads", COUNT, Some("0"), "Worker threads; 0 for one per core. Lower it if nodes share a machine"),
     key("region.name", Some("na"), "Region name"),
@@ -104,7 +110,7 @@ pub const KEYS: &[Key] = &[
         "region.shards",
         Form::Number(1, 256),
         Some("4"),
-        "Number of shards (Raft groups for sessions); fixed at bootstrap",
+        "Number of shards (Raft groups for sessions) at bootstrap. Raise with `sojourn cluster add-shards`",
     ),
     typed(
         "region.spread",

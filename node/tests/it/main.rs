@@ -22,6 +22,7 @@ mod failover_policy;
 mod failover_wait;
 mod faults;
 mod geo;
+mod growth;
 mod handover;
 mod interface;
 mod large_collections;
@@ -51,6 +52,7 @@ mod users;
 mod wan;
 mod wire;
 mod world;
+mod zones;
 
 use sojourn_test_kit::{
     cluster::Spec,

@@ -8,7 +8,7 @@ macro_rules! pages {
 }
 
 /// The URL path and the text of each page.
-pub const PAGES: [(&str, &str); 39] = pages![
+pub const PAGES: [(&str, &str); 40] = pages![
     "runbooks/README.md",
     "runbooks/areas.md",
     "runbooks/certificates.md",
@@ -48,6 +48,7 @@ pub const PAGES: [(&str, &str); 39] = pages![
     "security.md",
     "tracing.md",
     "upgrade.md",
+    "zones.md",
 ];
 
 #[cfg(test)]

@@ -362,8 +362,11 @@ impl Driver {
     /// Makes all shards of this region log an operation.
     async fn log(&self, op: Op) -> Result<(), Undone> {
         let keys = self.store.shard_keys(NamespaceId(0)).into_values();
+        let shards = keys.len();
         let commands = keys.map(|key| Command::internal(key, op.clone())).collect();
-        log_all(&self.store, commands).await.map(drop)
+        log_all(&self.store, commands).await?;
+        // An added shard that got its first slots meanwhile has not logged it.
+        if self.store.shard_keys(NamespaceId(0)).len() == shards { Ok(()) } else { Err(Undone::Overtaken) }
     }
 
     /// Makes one shard of this region log an operation, as often as `times` says. Returns how many sessions that concerned.

@@ -163,14 +163,21 @@ impl RemoteRequests {
             return reply.refuse(ISOLATED);
         }
         // Also shards that hold no slots by this node's slot table, which may be out of date.
-        let shards =
-            if key.is_some() { vec![None] } else { self.store.topology().shards.keys().copied().map(Some).collect() };
+        let known = key.is_none().then(|| std::collections::BTreeSet::from_iter(self.store.host.region().shards()));
+        let shards = known.as_ref().map_or(vec![None], |known| known.iter().copied().map(Some).collect());
+        let store = self.store.clone();
         let recalls = shards.into_iter().map(|shard| Read { shard, query: Query::Recall { key: key.clone() } });
         let recalled = self.store.read_directly(recalls.collect());
         drop(spawn(async move {
             let recalled = recalled.await;
             // A node that is starting knows no shards yet.
             if recalled.is_empty() || recalled.iter().any(Result::is_err) {
+                return reply.refuse(STARTS_OR_STOPS);
+            }
+            // An added shard that this node does not know may hold leases too.
+            if let Some(known) = known
+                && crate::backend::shard_set::is_complete(&store, &known).await != Ok(true)
+            {
                 return reply.refuse(STARTS_OR_STOPS);
             }
             reply.send(&WireResult(Ok(true)));

@@ -5,6 +5,7 @@ pub(crate) mod clocks;
 mod coalescing;
 pub(crate) mod encoding;
 pub(crate) mod feeds;
+mod growth;
 mod isolation;
 pub(crate) mod joining;
 pub(crate) mod killed_leaders;
@@ -321,6 +322,7 @@ pub(crate) fn options_of(identity: &NodeIdentity, founders: Vec<Member>, shards:
         node: identity.node,
         disk: identity.disk,
         addresses: member(identity.node.0).addresses,
+        zone: None,
         founder: identity.founder,
         founders,
         mint_key: None,
