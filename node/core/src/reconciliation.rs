@@ -186,6 +186,17 @@ pub(crate) fn was_used_after(current: &Record, expiry: &Record, now: Stamp) -> b
         && current.written > last_use
 }
 
+/// Whether `mine` has shortened the timeout of `current`. That is a logout, which no use undoes. Besides, a new primary assumes a
+/// use that may never have happened: see [`crate::touch`].
+pub(crate) fn has_shortened(edition: Edition, mine: &Record, current: &Record) -> bool {
+    /// Clients state whole seconds, and requests take time to arrive.
+    const ROUNDING_MS: u64 = 2_000;
+    edition >= Edition::Format14
+        && mine.incarnation == current.incarnation
+        && mine.version > current.version
+        && (1..current.idle_timeout_ms.saturating_sub(ROUNDING_MS)).contains(&mine.idle_timeout_ms)
+}
+
 /// How a record relates to the one that the others have.
 enum Lineage {
     /// It follows the others' record.

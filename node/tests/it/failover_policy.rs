@@ -27,7 +27,8 @@ fn a_refused_change_applies_none_of_its_settings() {
 fn an_isolated_region_serves_on_request_and_its_logouts_hold() {
     let cluster = crate::spec_with_defaults("na,eu,apac", 1).flags(&["--wan-delay", "10ms"]).dev();
     assert_eq!(cluster.served_at(na(0), "MSET cart 1 ended 1"), "+OK");
-    cluster.wait_for_count(eu(0), 2);
+    assert_eq!(cluster.served_at(na(0), "SET shortened 1 EX 3600"), "+OK");
+    cluster.wait_for_count(eu(0), 3);
     for link in ["na-eu", "na-apac"] {
         cluster.dev(&["wan", "cut", link]).done();
     }
@@ -35,12 +36,14 @@ fn an_isolated_region_serves_on_request_and_its_logouts_hold() {
     until("the command is offered", || finds("sojourn region keep-serving"));
     cluster.done(&["region", "keep-serving"]);
     until("the isolation is reported", || finds("serving_isolated"));
-    for (command, reply) in [("INCR cart", ":2"), ("DEL ended", ":1"), ("SET new 1 NX", "+OK")] {
+    for (command, reply) in
+        [("INCR cart", ":2"), ("DEL ended", ":1"), ("PEXPIRE shortened 1", ":1"), ("SET new 1 NX", "+OK")]
+    {
         assert_eq!(cluster.redis_at(na(0), command), reply, "{command}");
     }
     assert_eq!(cluster.served_at(eu(0), "INCR ended"), ":2");
     cluster.dev(&["wan", "heal"]).done();
-    let state = || ["GET cart", "EXISTS ended", "GET new"].map(|command| cluster.redis_at(eu(0), command));
+    let state = || ["GET cart", "EXISTS ended shortened", "GET new"].map(|command| cluster.redis_at(eu(0), command));
     until_found("na is reconciled", state, |state| *state == ["2", ":0", "1"]);
     let history = cluster.get("/v1/regions")["history"].clone();
     assert!(history.as_array().into_iter().flatten().any(|incident| incident["region"] == "na"), "{history}");

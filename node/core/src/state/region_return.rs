@@ -20,7 +20,9 @@ use crate::{
     command::{Op, Outcome, Refusal},
     expiry::Times,
     ids::{Key, RegionId, Stamp},
-    reconciliation::{Orphan, Orphaned, Settled, Tally, retire, settle, was_used_after, with_later_uses},
+    reconciliation::{
+        Orphan, Orphaned, Settled, Tally, has_shortened, retire, settle, was_used_after, with_later_uses,
+    },
     session::{Life, Record},
     tombstones::Return,
 };
@@ -116,7 +118,7 @@ impl ApplyContext<'_> {
             Return::Copy if key.namespace() != JOURNAL || !is_revised => retire(orphan, epoch, self.stamp),
             Return::Merge | Return::Copy => settle(orphan, epoch, self.stamp),
         };
-        if is_revised { amended(key, settled, current.as_deref()) } else { settled }
+        if is_revised { amended(edition, key, settled, current.as_deref()) } else { settled }
     }
 
     /// Writes an orphan again under this shard's epoch, if it is the session's current version.
@@ -144,7 +146,9 @@ impl ApplyContext<'_> {
             return;
         };
         let is_fenced = self.state.acts_for(known.home).is_some_and(|epoch| incoming.version.epoch < epoch);
-        if is_fenced && known.version.epoch <= incoming.version.epoch && was_used_after(&known, incoming, self.stamp) {
+        let is_stale =
+            was_used_after(&known, incoming, self.stamp) && !has_shortened(self.state.edition, incoming, &known);
+        if is_fenced && known.version.epoch <= incoming.version.epoch && is_stale {
             let Record { idle_timeout_ms, idle_deadline, absolute_deadline, .. } = *known;
             self.retime(key, &known, Times { idle_timeout_ms, idle_deadline, absolute_deadline }, Event::Touched);
         }
@@ -166,13 +170,13 @@ impl ApplyContext<'_> {
 }
 
 /// How an orphan is settled under the present rules.
-fn amended(key: &Key, settled: Settled, current: Option<&Record>) -> Settled {
+fn amended(edition: Edition, key: &Key, settled: Settled, current: Option<&Record>) -> Settled {
     match (settled, current) {
         // Both regions have found the same conflict. One entry is enough, and is no conflict itself.
         (Settled::Journaled { record: Some(record), .. }, Some(current)) if key.namespace() == JOURNAL => {
             if record == *current { Settled::AlreadyApplied } else { Settled::Merged { record } }
         }
-        (Settled::FastForwarded { record }, Some(current)) => {
+        (Settled::FastForwarded { record }, Some(current)) if !has_shortened(edition, &record, current) => {
             Settled::FastForwarded { record: with_later_uses(record, current) }
         }
         (settled, _) => settled,

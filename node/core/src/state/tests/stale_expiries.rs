@@ -80,6 +80,19 @@ fn a_shortened_lifetime_counts_unless_the_session_was_used_after_it() {
 }
 
 #[test]
+fn since_format_14_no_touch_undoes_a_shortened_lifetime() {
+    for (edition, ms, lives) in
+        [(Edition::Format13, 100, true), (Edition::Format14, 100, false), (Edition::Format14, IDLE_MS, true)]
+    {
+        let (mut na, mut eu) = split(edition);
+        run(&mut na, T + 2, "s", Op::SetExpiry { expiry: Expiry::After { ms }, condition: ExpireCondition::Always });
+        does(&mut eu, T + IDLE_MS / 2, "s", Op::Touch);
+        heal(&mut na, &mut eu);
+        assert_eq!(values([&na, &eu]).map(|value| value.is_some()), [lives; 2], "{edition:?}, {ms} ms");
+    }
+}
+
+#[test]
 fn a_destroy_wins_over_later_use() {
     let (mut na, mut eu) = split(Edition::Format12);
     does(&mut na, T + 2, "s", Op::Destroy);
