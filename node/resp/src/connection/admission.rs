@@ -113,8 +113,12 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
 
     /// Whether the client has sent a pipeline, and waits.
     fn is_slowed(&self, bytes: usize) -> bool {
-        (self.requests(bytes) >= PIPELINE_MIN || self.input.len() >= LEFT_BYTES_MAX)
-            && !self.turns.backlog.as_ref().is_some_and(|backlog| backlog.is_open_loop())
+        let Some(backlog) = &self.turns.backlog else { return self.has_pipeline(bytes) };
+        (self.turns.offset < backlog.pipeline_end || self.has_pipeline(bytes)) && !backlog.is_open_loop()
+    }
+
+    fn has_pipeline(&self, bytes: usize) -> bool {
+        self.requests(bytes) >= PIPELINE_MIN || self.input.len() >= LEFT_BYTES_MAX
     }
 
     fn turn_cost(&self, bytes: usize, own_cost: u32, cost_max: u32) -> u32 {
@@ -172,6 +176,9 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
             return Err(End::Quietly);
         }
         let end = self.turns.offset + self.input.len() as u64;
+        if self.has_pipeline(bytes) {
+            self.turns.backlog().pipeline_end = end;
+        }
         let (scheduler, backlog) = (&server.backend.admission().scheduler, self.turns.backlog());
         backlog.note_arrived(end, began);
         let (due, seniority) = (backlog.read_due(began), &mut backlog.seniority[demand.priority as usize]);

@@ -8,6 +8,9 @@ use tokio::time::Instant;
 /// For how long a client counts as open-loop after it was seen to be.
 const OPEN_LOOP_FOR: Duration = Duration::from_secs(10);
 
+/// How often it has to be seen. A short pipe arrives in a few parts too, but then ends.
+const SIGHTINGS_MIN: u32 = 4;
+
 /// Offsets count the bytes of the connection's requests.
 #[derive(Debug, Default)]
 pub struct Backlog {
@@ -15,7 +18,10 @@ pub struct Backlog {
     arrivals: VecDeque<(u64, Instant)>,
     /// When the socket was last read here, and the offset then if that left it empty.
     last_read: Option<(Instant, Option<u64>)>,
-    open_loop_at: Option<Instant>,
+    /// When it last sent more while older requests waited, and how often it has recently.
+    sightings: Option<(Instant, u32)>,
+    /// Where its last long pipeline ends, whose last few requests would not look like one.
+    pub pipeline_end: u64,
     /// By priority.
     pub seniority: [Option<Seniority>; 4],
     /// Since when the connection has been waiting for its next turn.
@@ -47,7 +53,7 @@ impl Backlog {
     pub fn note_read(&mut self, (offset, end): (u64, u64), is_drained: bool, now: Instant) {
         // It has sent more while older requests waited, and not because a full socket had held that back.
         if is_drained && self.last_read.and_then(|(_, end)| end).is_some_and(|before| offset < before && before < end) {
-            self.open_loop_at = Some(now);
+            self.sightings = Some((now, self.recent_sightings().saturating_add(1)));
         }
         self.last_read = Some((now, is_drained.then_some(end)));
         self.note_arrived(end, now);
@@ -56,7 +62,11 @@ impl Backlog {
     /// Whether the client sends at its own pace, as an application does whose users share the connection. A bulk load instead waits
     /// for replies, or for room in its socket.
     pub fn is_open_loop(&self) -> bool {
-        self.open_loop_at.is_some_and(|at| at.elapsed() < OPEN_LOOP_FOR)
+        self.recent_sightings() >= SIGHTINGS_MIN
+    }
+
+    fn recent_sightings(&self) -> u32 {
+        self.sightings.filter(|(at, _)| at.elapsed() < OPEN_LOOP_FOR).map_or(0, |(_, count)| count)
     }
 }
 
@@ -64,18 +74,19 @@ impl Backlog {
 mod tests {
     use super::*;
 
-    fn is_open_loop(reads: [((u64, u64), bool); 2]) -> bool {
+    /// Each read brings 100 bytes, and so many are `served` between two.
+    fn is_open_loop(reads: u64, served: u64, is_drained: impl Fn(u64) -> bool) -> bool {
         let (mut backlog, now) = (Backlog::default(), Instant::now());
-        reads.into_iter().for_each(|(waiting, is_drained)| backlog.note_read(waiting, is_drained, now));
+        (0..reads).for_each(|read| backlog.note_read((served * read, 100 * (read + 1)), is_drained(read), now));
         backlog.is_open_loop()
     }
 
     #[test]
     fn only_a_client_that_is_not_slowed_down_is_open_loop() {
-        assert!(is_open_loop([((0, 100), true), ((50, 200), true)]));
-        assert!(!is_open_loop([((0, 100), true), ((100, 200), true)]), "one pipeline after the other");
-        assert!(!is_open_loop([((0, 100), true), ((50, 200), false)]), "the start of a pipe");
-        assert!(!is_open_loop([((0, 100), false), ((50, 200), true)]), "the end of a pipe");
+        assert!(is_open_loop(5, 50, |_| true));
+        assert!(!is_open_loop(3, 50, |_| true), "a short pipe");
+        assert!(!is_open_loop(20, 100, |_| true), "one pipeline after the other");
+        assert!(!is_open_loop(20, 50, |read| read % 2 == 0), "a pipe that fills its socket");
     }
 
     #[test]
