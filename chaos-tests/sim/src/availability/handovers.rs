@@ -159,9 +159,9 @@ async fn a_move_to_a_region_that_cannot_receive_holds_up_no_other() {
             let key = Key::new(NamespaceId(0), id.as_bytes()).expect("an id");
             let release = Command::internal(key, Op::Release { to: RegionId(to), leaves_area: false });
             assert!(matches!(eu.node.store.write(vec![release]).await[..], [Ok(Outcome::Written { .. })]));
-            sleep(seconds(2)).await;
+            sleep(Duration::from_millis(250)).await;
         }
-        assert_eq!(timeout(seconds(1), user.send("GET {s}other")).await.as_deref(), Ok("2"));
+        assert_eq!(timeout(Duration::from_millis(800), user.send("GET {s}other")).await.as_deref(), Ok("2"));
     })
     .await;
 }

@@ -140,7 +140,7 @@ impl Replicas {
         let (clock, bounds) = (self.host.clock.clone(), options.proposer.clone());
         let leases = self.host.leases.clone();
         let proposer = Proposer::start(env.clone(), clock, log.clone(), group.clone(), reads.clone(), leases, bounds);
-        let (staleness, key_leases, extensions, geo_acks, use_counts, drain, is_committing_moves) = Default::default();
+        let (staleness, key_leases, extensions, geo_acks, use_counts, drain, committing_moves) = Default::default();
         let held = Shard {
             group,
             proposer,
@@ -151,7 +151,7 @@ impl Replicas {
             geo_acks,
             use_counts,
             drain,
-            is_committing_moves,
+            committing_moves,
             reconciled: Default::default(),
         };
         Ok(self.host.shards.insert(shard, held))

@@ -6,7 +6,7 @@
 
 use super::SessionRouter;
 use crate::shards::{Shard, geo_acks::RequiredAcks};
-use futures::future::join_all;
+use futures::stream::{FuturesUnordered, StreamExt};
 use sojourn_consensus::shard::{WriteBatch, WriteError};
 use sojourn_core::{
     Bug, Command, Key, Life, Op, Record, RegionId, State, request_routing::MoveQuorum, state::PendingMove,
@@ -14,7 +14,7 @@ use sojourn_core::{
 use sojourn_storage::env::spawn;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, atomic::Ordering},
+    sync::Arc,
 };
 
 /// How many moves one log entry announces.
@@ -29,19 +29,31 @@ const TWO_PHASES_SINCE: u8 = 12;
 type Moves = Vec<(Key, PendingMove)>;
 
 impl SessionRouter {
-    /// Starts to commit the pending moves of a shard that this node leads, unless that is in progress.
+    /// Starts to commit the pending moves of a shard that this node leads, except those for which that is in progress.
     pub(crate) fn start_move_commits(self: &Arc<Self>, held: &Arc<Shard>) {
-        let is_idle = held.group.machine().audit(|state| state.pending_moves().next().is_none());
-        if is_idle || held.is_committing_moves.swap(true, Ordering::Relaxed) {
+        let mut committing = held.committing_moves.lock();
+        if committing.len() >= BATCH_SESSIONS_MAX || !held.leads() {
             return;
         }
-        let (router, held) = (self.clone(), held.clone());
-        drop(spawn(async move {
-            if let Err(error) = router.commit_moves(&held).await {
-                tracing::debug!(reason = %error, "cannot commit session moves; will retry");
-            }
-            held.is_committing_moves.store(false, Ordering::Relaxed);
-        }));
+        let (rule, batches) = held
+            .group
+            .machine()
+            .audit(|state| (state.residency().version, self.next_batches(held, state, &committing)));
+        // Each has its own task: a region that has just failed must not hold up the moves that do not need it.
+        for (quorum, moves) in batches {
+            committing.extend(moves.iter().map(|(key, _)| key.clone()));
+            let (router, held) = (self.clone(), held.clone());
+            drop(spawn(async move {
+                let committed = router.commit_batch(&held, rule, quorum, &moves).await;
+                for (key, _) in &moves {
+                    held.committing_moves.lock().remove(key);
+                }
+                match committed {
+                    Ok(()) => router.start_move_commits(&held),
+                    Err(error) => tracing::debug!(reason = %error, "cannot commit session moves; will retry"),
+                }
+            }));
+        }
     }
 
     /// Checks that the move of a session could be committed now. Otherwise it must not begin, because nobody would serve
@@ -61,24 +73,9 @@ impl SessionRouter {
         self.absent_witness(held, key, &witnesses).map_or(Ok(()), |region| Err(WriteError::HomeAway(region)))
     }
 
-    /// Commits moves until none is left that can be committed now.
-    async fn commit_moves(&self, held: &Shard) -> Result<(), WriteError> {
-        while held.leads() {
-            let (rule, batches) =
-                held.group.machine().audit(|state| (state.residency().version, self.next_batches(held, state)));
-            if batches.is_empty() {
-                break;
-            }
-            // A destination that has just failed must not hold up the moves to the others.
-            let commits = batches.into_iter().map(|(quorum, moves)| self.commit_batch(held, rule, quorum, moves));
-            join_all(commits).await.into_iter().collect::<Result<(), _>>()?;
-        }
-        Ok(())
-    }
-
-    async fn commit_batch(&self, held: &Shard, rule: u64, quorum: MoveQuorum, moves: Moves) -> Result<(), WriteError> {
+    async fn commit_batch(&self, held: &Shard, rule: u64, quorum: MoveQuorum, moves: &Moves) -> Result<(), WriteError> {
         let _sent_at_once = held.geo_acks.begin();
-        let announced = log(held, &moves, |pending| Op::AnnounceMove { pending }).await?;
+        let announced = log(held, moves, |pending| Op::AnnounceMove { pending }).await?;
         if !self.plants.has(Bug::MovesWithoutWitnesses) {
             let slots = BTreeSet::from_iter(moves.iter().map(|(key, _)| key.slot()));
             let MoveQuorum { witnesses, count, destination } = quorum;
@@ -91,10 +88,18 @@ impl SessionRouter {
         if held.group.machine().residency().version != rule {
             return Ok(());
         }
-        // The destination knows nothing of the leases that this shard has granted.
-        let keys = Vec::from_iter(moves.iter().map(|(key, _)| key));
-        self.recall_outdated(held, &keys, None).await?;
-        log(held, &moves, |pending| Op::CommitMove { pending }).await.map(drop)
+        // The destination knows nothing of the leases that this shard has granted. Each key waits for its own only.
+        let recalls = FuturesUnordered::new();
+        for (key, pending) in moves {
+            recalls
+                .push(async move { self.recall_outdated(held, &[key], None).await.map(|_| (key.clone(), *pending)) });
+        }
+        let mut recalls = recalls.ready_chunks(BATCH_SESSIONS_MAX);
+        while let Some(recalled) = recalls.next().await {
+            let recalled: Moves = recalled.into_iter().collect::<Result<_, _>>()?;
+            log(held, &recalled, |pending| Op::CommitMove { pending }).await?;
+        }
+        Ok(())
     }
 
     /// A region that cannot receive still keeps its streams open.
@@ -105,8 +110,8 @@ impl SessionRouter {
     }
 
     /// The next moves for which enough witnesses follow the shard, by their witnesses.
-    fn next_batches(&self, held: &Shard, state: &State) -> BTreeMap<MoveQuorum, Moves> {
-        let ready = state.pending_moves().filter_map(|(key, pending)| {
+    fn next_batches(&self, held: &Shard, state: &State, committing: &BTreeSet<Key>) -> BTreeMap<MoveQuorum, Moves> {
+        let ready = state.pending_moves().filter(|(key, _)| !committing.contains(*key)).filter_map(|(key, pending)| {
             let witnesses = self.witnesses(state, key, (pending.home, state.record(key)?.next_home()))?;
             self.absent_witness(held, key, &witnesses).is_none().then_some((witnesses, key, pending))
         });

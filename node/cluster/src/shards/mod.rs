@@ -49,8 +49,8 @@ pub(crate) struct Shard {
     pub use_counts: UseCounts,
     /// How far this replica, as leader, has moved the sessions to other regions while this region is being drained.
     pub drain: DrainProgress,
-    /// Whether this replica is committing the moves of frozen sessions.
-    pub is_committing_moves: AtomicBool,
+    /// The frozen sessions whose moves this replica is committing.
+    pub committing_moves: Mutex<BTreeSet<Key>>,
     /// The writes that this replica has reconciled on demand, until its region has reconciled all.
     pub reconciled: Mutex<BTreeSet<Request>>,
 }
