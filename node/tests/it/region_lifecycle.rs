@@ -59,3 +59,24 @@ fn a_new_region_replaces_an_old_one_and_no_session_is_lost() -> anyhow::Result<(
     );
     Ok(())
 }
+
+#[test]
+fn namespaces_that_are_configured_during_the_bootstrap_get_its_defaults() -> anyhow::Result<()> {
+    let mut cluster = Cluster::prepare(&crate::spec("na,eu", 1))?;
+    cluster.regions_mut()[0].start_node(0)?;
+    cluster.regions_mut()[0].wait_ready()?;
+    cluster.regions_mut()[1].start_node(0)?;
+    std::thread::scope(|scope| {
+        let cluster = &cluster;
+        for (action, name) in [("set", "default"), ("create", "shop")] {
+            scope.spawn(move || {
+                // It is refused if the bootstrap takes more than a few seconds.
+                until("it is accepted", || cluster.run(&["namespace", action, name, "--idle-timeout", "2h"]).code == 0);
+                let settings = || cluster.get(&format!("/v1/namespaces/{name}"))["settings"].clone();
+                until("it is applied", || settings()["idle_timeout"] == "2h");
+                assert_eq!(settings()["consistency"], "strong");
+            });
+        }
+    });
+    Ok(())
+}

@@ -26,6 +26,7 @@ pub async fn show(node: Node, Path(name): Path<String>) -> Answer<Namespace> {
 pub async fn create(node: Node, Body(body): Body<Create>) -> Answer<Created> {
     let Create { namespace: name, settings, password_hash } = body;
     tracing::info!(target: "audit", namespace = name, "creating namespace");
+    node.admin.operator.until_cluster_defaults().await?;
     let consistency = node.namespace(DEFAULT_NAMESPACE_NAME)?.policy.consistency;
     let travel = node.world().is_some_and(|world| world.rehomes_by_default);
     let policy = changed(Policy { consistency, travel, ..Policy::default() }, &settings, password_hash)?;
@@ -38,6 +39,7 @@ pub async fn create(node: Node, Body(body): Body<Create>) -> Answer<Created> {
 
 pub async fn set(node: Node, Path(name): Path<String>, Body(body): Body<Change>) -> Answer<Namespace> {
     let Change { settings, password_hash } = body;
+    node.admin.operator.until_cluster_defaults().await?;
     let old = node.namespace(&name)?;
     tracing::info!(target: "audit", namespace = name, settings = ?settings.keys(), "updating namespace");
     let former_interval_ms = old.policy.touch_interval_ms;

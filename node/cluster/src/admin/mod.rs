@@ -202,6 +202,11 @@ impl Operator {
         Ok(homes)
     }
 
+    /// Waits until the default namespace has the settings that the cluster was bootstrapped with.
+    pub async fn until_cluster_defaults(&self) -> Result<(), Unavailable> {
+        self.metadata.until_cluster_defaults().await
+    }
+
     /// Has another region count its own sessions, of which this one may have no replicas. `None` if it cannot be asked.
     pub async fn home_sessions_at(&self, region: RegionId) -> Option<BTreeMap<NamespaceId, u64>> {
         let client = self.host.region_client().ok().filter(|_| self.host.peers.supports(remote::HOME_SESSIONS))?;

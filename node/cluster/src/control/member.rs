@@ -137,6 +137,10 @@ impl ControlPlane for ControlMember {
         })
     }
 
+    fn joined(self: Arc<Self>) -> BoxFuture<'static, Result<(), String>> {
+        Box::pin(async move { self.until_joined().await })
+    }
+
     fn propose_change(
         self: Arc<Self>,
         wish: ControlCommand,

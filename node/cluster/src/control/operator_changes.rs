@@ -19,7 +19,7 @@ impl ControlMember {
     }
 
     /// Completes once this region has joined a world, or returns why it has not.
-    async fn until_joined(&self) -> Result<(), String> {
+    pub(super) async fn until_joined(&self) -> Result<(), String> {
         let mut told = self.known.watch();
         if let Ok(Ok(_)) = tokio::time::timeout(JOIN_TIMEOUT, told.wait_for(Option::is_some)).await {
             return Ok(());

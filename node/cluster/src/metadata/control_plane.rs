@@ -33,6 +33,9 @@ pub(crate) trait ControlPlane: Send + Sync + 'static {
     /// The group's mark for a node of this region; `None` if the group cannot do without that node's replica now.
     fn rebuild_mark(self: Arc<Self>, node: NodeId) -> BoxFuture<'static, Option<RebuildMark>>;
 
+    /// Waits a few seconds for this region to join the cluster. The error says why it has not.
+    fn joined(self: Arc<Self>) -> BoxFuture<'static, Result<(), String>>;
+
     /// Proposes a change that an operator wants to the control group. A refusal is an outcome here, not an error.
     fn propose_change(self: Arc<Self>, wish: ControlCommand)
     -> BoxFuture<'static, Result<ControlOutcome, Unavailable>>;

@@ -6,13 +6,18 @@ use super::{
     Metadata,
     wait_applied::{HEAR_TIMEOUT, HEAR_WORLD_TIMEOUT},
 };
-use crate::backend::Unavailable;
+use crate::backend::{RETRY_PAUSE, Unavailable};
 use sojourn_core::{
     control::{ControlCommand, ControlOutcome, ControlRefusal},
-    policy::Stay,
+    policy::{DEFAULT_NAMESPACE, Stay},
     region::{RegionCommand, RegionOutcome, RegionRefusal},
 };
 use sojourn_proto::wire::encode_in;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// How long a region that has joined may take to adopt the cluster's namespaces.
+const ADOPTION_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The other store of a namespace that moves knows values only as clients send them, and one region talks to it for all.
 fn check_moving(command: &RegionCommand) -> Result<(), Unavailable> {
@@ -49,8 +54,17 @@ fn check_stay(command: &RegionCommand, is_worlds: bool, written: u8) -> Result<(
 impl Metadata {
     /// Makes a change that an operator requested, through the control group if it concerns all regions. Then waits a
     /// moment until this node has applied it.
-    pub(crate) async fn change_for_operator(&self, command: RegionCommand) -> Result<RegionOutcome, Unavailable> {
+    pub(crate) async fn change_for_operator(&self, mut command: RegionCommand) -> Result<RegionOutcome, Unavailable> {
         self.host.agreed().ok_or(Unavailable::Loading)?;
+        // `SELECT` copies the default namespace without waiting for the cluster's defaults.
+        if let RegionCommand::CreateNamespace { policy, .. } = &mut command
+            && self.lacks_cluster_defaults()
+        {
+            self.until_cluster_defaults().await?;
+            if let Some(default) = self.host.region().namespaces.get(&DEFAULT_NAMESPACE) {
+                (policy.consistency, policy.travel) = (default.policy.consistency, default.policy.travel);
+            }
+        }
         check_moving(&command)?;
         let wish = self.control_command(&command);
         check_stay(&command, wish.is_some(), self.host.written().now())?;
@@ -64,6 +78,25 @@ impl Metadata {
             self.wait_applied(&command, patience).await;
         }
         Ok(outcome)
+    }
+
+    /// Waits for the cluster's bootstrap. Settings that were derived before it would replace its defaults with older ones.
+    pub(crate) async fn until_cluster_defaults(&self) -> Result<(), Unavailable> {
+        let Some(control) = self.control().filter(|_| self.lacks_cluster_defaults()) else { return Ok(()) };
+        control.joined().await.map_err(Unavailable::Undecided)?;
+        let began = Instant::now();
+        while self.lacks_cluster_defaults() {
+            if began.elapsed() >= ADOPTION_TIMEOUT {
+                let reason = "this region has not adopted the cluster's namespaces yet: try again";
+                return Err(Unavailable::Undecided(reason.to_owned()));
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+        Ok(())
+    }
+
+    fn lacks_cluster_defaults(&self) -> bool {
+        self.control().is_some() && self.host.region().adopted.version == 0
     }
 
     /// The command for the control group; `None` if the region decides by itself.
