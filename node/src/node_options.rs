@@ -20,12 +20,15 @@ fn unsaved_bytes_max(memory_bytes_max: u64) -> u64 {
 pub fn node_options(env: &Env, config: &NodeConfig, identity: &NodeIdentity, written: WrittenFormat) -> NodeOptions {
     let world = Some(identity.world).filter(|world| *world != 0).or(config.world);
     let memory_bytes_max = config.fields_memory_bytes();
+    let is_witness = config.other_regions.is_witness;
+    let (shard_count, spread) = if is_witness { (1, 1) } else { (config.shard_count, config.spread) };
     NodeOptions {
         world: world.unwrap_or_else(|| env.random.next_u128().max(1)),
         region: identity.region,
         region_name: identity.region_name.clone(),
         coordinates: config.coordinates_of(&identity.region_name),
         has_neighbours: !config.other_regions.neighbours.is_empty(),
+        is_witness,
         is_followed: !config.other_regions.neighbours.is_empty(),
         node: identity.node,
         disk: identity.disk,
@@ -34,8 +37,8 @@ pub fn node_options(env: &Env, config: &NodeConfig, identity: &NodeIdentity, wri
         founder: identity.founder,
         founders: config.founders.clone(),
         mint_key: config.other_regions.secret.as_ref().map(WorldSecret::mint_key),
-        shard_count: config.shard_count,
-        spread: config.spread,
+        shard_count,
+        spread,
         replicas: config.replicas,
         storage: StorageOptions {
             kind: EngineKind::Fjall,

@@ -348,7 +348,7 @@ impl Running {
             node.host.until_handover.spawn(RevocationSync(node.store.clone()));
         }
         let (number, is_restart) = (identity.node.0, identity.world != 0);
-        let said_keys = config.other_regions.mint_keys();
+        let said_keys = config.other_regions.mint_keys().filter(|_| !config.other_regions.is_witness);
         if let Some(said) = &said_keys {
             node.mint_keys.follow_secret(said.clone());
         }
@@ -377,7 +377,10 @@ impl Running {
             slow: slow.clone(),
             judge: health::findings,
         };
-        endpoint.open(managed, control.clone(), metrics, guide.clone(), audit.clone(), http_options);
+        match control.clone() {
+            Some(control) if config.other_regions.is_witness => endpoint.open_witness(control),
+            control => endpoint.open(managed, control, metrics, guide.clone(), audit.clone(), http_options),
+        }
         let api = Arc::new(Api::new(sessions.clone(), guide));
         let options = GrpcOptions {
             connections_max: shares.grpc,
@@ -409,7 +412,13 @@ impl Running {
             }
             resp.await;
         };
-        let (grpc, resp) = (tokio::spawn(grpc), tokio::spawn(resp));
+        let (grpc, resp) = if config.other_regions.is_witness {
+            // Closes both ports.
+            drop((grpc, resp));
+            (tokio::spawn(async { Ok(()) }), tokio::spawn(async {}))
+        } else {
+            (tokio::spawn(grpc), tokio::spawn(resp))
+        };
         Ok(Self {
             name,
             number,

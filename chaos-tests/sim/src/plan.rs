@@ -122,10 +122,14 @@ impl Plan {
             _ if self.availability => None,
             Some(fault) => scene::of(fault).filter(|(_, of)| *of == stage).map(|(scene, _)| scene),
             None if self.migrates => None,
-            // Then regions are lost at random.
-            None if self.losses && self.draws("random losses", 1, 2) => None,
-            None => scene::drawn(self.seed, stage),
+            // The other scenes need a third region.
+            None if self.losses && self.regions == 2 => self.drawn_scene(stage).filter(|it| *it == Scene::TwoRegions),
+            None => self.drawn_scene(stage),
         }
+    }
+
+    fn drawn_scene(&self, stage: Stage) -> Option<Scene> {
+        scene::drawn(self.seed, stage).filter(|_| !self.losses || !self.draws("random losses", 1, 2))
     }
 
     /// Whether the run has to show that a fault with a scene of its own is mended: all have to, unless they look for another one.
@@ -159,6 +163,11 @@ impl Plan {
     /// Whether nodes are in three zones. A region that is alone then loses one for a while.
     pub fn has_zones(&self) -> bool {
         self.is_unscripted() && self.draws("zones", 1, 2)
+    }
+
+    /// Whether two regions have a witness, and so fail over automatically. Its number follows theirs.
+    pub fn has_witness(&self) -> bool {
+        self.regions == 2 && self.losses && self.is_unscripted() && self.draws("witness", 4, 5)
     }
 
     /// Whether the operator does nothing but move slots.
@@ -245,6 +254,7 @@ impl Plan {
             Some(bug) if bugs::needs_losses(bug) => Losses::Automatic,
             Some(_) => Losses::Unmet,
             None if !self.losses => Losses::Unmet,
+            None if self.has_witness() => Losses::Automatic,
             None if self.regions > 2 && self.draws("automatic failover", 2, 3) => Losses::Automatic,
             None => Losses::Person,
         }
@@ -255,7 +265,12 @@ impl Plan {
         // That writes wait for others, and areas, are agreed on by a world that was founded.
         let may_begin =
             self.losses() == Losses::Automatic && !self.waits_for_others() && !self.areas && self.race != Some(true);
-        may_begin && !self.migrates && self.stress.is_none() && self.scene().is_none() && self.draws("early loss", 1, 4)
+        may_begin
+            && !self.has_witness()
+            && !self.migrates
+            && self.stress.is_none()
+            && self.scene().is_none()
+            && self.draws("early loss", 1, 4)
     }
 
     /// Whether hashes are so large that they are replicated as edits, and travel in pages and fragments of a few KiB.
@@ -282,7 +297,8 @@ impl Plan {
     /// Whether each region has three nodes and loses one, which stays down until all regions have failed back.
     pub fn loses_nodes(&self) -> bool {
         // Bootstrap waits for the first delegate of every region.
-        let may = self.losses() != Losses::Unmet && !self.loses_early();
+        // With a witness, two regions do not survive that together with the loss of a site.
+        let may = self.losses() != Losses::Unmet && !self.loses_early() && !self.has_witness();
         may && self.stress.is_none() && self.scene().is_none() && self.draws("node loss", 1, 6)
     }
 

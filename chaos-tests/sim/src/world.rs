@@ -516,6 +516,7 @@ impl World {
             region_name: self.seat.name.clone(),
             coordinates: None,
             has_neighbours: self.seat.abroad.is_some(),
+            is_witness: self.plan.has_witness() && self.seat.region.0 == self.plan.regions,
             // A region that is alone keeps no feed, so `follower` could only ever copy it.
             is_followed: self.seat.abroad.is_some() || self.plan.seed % 2 == 1,
             node: machine.id,

@@ -20,6 +20,9 @@ pub struct FaultsArgs {
     /// Nodes per region.
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u8).range(1..=9))]
     pub(super) nodes: u8,
+    /// Use two regions and a witness, and run each row at each of the three sites.
+    #[arg(long, requires = "row", conflicts_with = "random")]
+    pub(super) witness: bool,
     /// One-way delay between regions.
     #[arg(long, default_value_t = 80)]
     pub(super) delay_ms: u64,
@@ -78,6 +81,9 @@ impl FaultsArgs {
         } else {
             self.rows()?.into_iter().map(|row| Drill::of(row, abilities.nodes, random)).collect()
         };
+        if self.witness {
+            drills = drills.iter().flat_map(Drill::at_each_site).collect();
+        }
         ensure!(round > 0 || !drills.is_empty(), "no row matches: see --list");
         if round > 0 && self.random.is_none() {
             drills.shuffle(random);

@@ -2,8 +2,9 @@
 
 use super::{
     history::{Probe, Recorder},
+    network::Network,
     operator::Operator,
-    topology::{Host, REGIONS, next_region},
+    topology::Host,
 };
 use anyhow::{Context, bail};
 use parking_lot::Mutex;
@@ -65,13 +66,17 @@ impl Balancer {
         }
     }
 
+    pub fn network(&self) -> &Network {
+        &self.operator.0
+    }
+
     pub fn has_all_nodes(&self) -> bool {
         self.down.lock().is_empty()
     }
 
     /// The home region, or the next one that has a ready node.
     pub fn nearest_ready(&self, home: usize) -> usize {
-        let mut regions = (0..REGIONS.len()).map(|steps| next_region(home, steps));
+        let mut regions = (0..self.network().regions).map(|steps| self.network().next_region(home, steps));
         regions.find(|region| !self.in_rotation(*region).is_empty()).unwrap_or(home)
     }
 

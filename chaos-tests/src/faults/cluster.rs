@@ -61,7 +61,7 @@ impl Cluster {
     }
 
     pub fn hosts(&self) -> Vec<Host> {
-        Host::all(self.network.nodes).collect()
+        self.network.hosts().chain(self.network.witness()).collect()
     }
 
     pub fn is_running(&self, host: Host) -> bool {
@@ -70,7 +70,7 @@ impl Cluster {
 
     /// Starts those that are down.
     pub fn start(&self, hosts: &[Host]) -> anyhow::Result<()> {
-        for &host in hosts.iter().filter(|host| !self.is_running(**host)) {
+        for &host in hosts.iter().filter(|host| self.hosts().contains(host) && !self.is_running(**host)) {
             // With a session of its own, a node gets its own share of the CPU where the kernel groups processes by session.
             let mut launch = Launch::new(host.to_string(), "setsid", self.directory.path())
                 .arguments([&self.program])
@@ -147,11 +147,11 @@ impl Cluster {
     /// In the spelling that earlier releases know too.
     fn settings(&self, host: Host) -> Vec<(&'static str, String)> {
         let network = &self.network;
-        let members = Host::of(host.region, network.nodes).map(|member| {
+        let members = self.hosts().into_iter().filter(|member| member.region == host.region).map(|member| {
             let [resp, grpc, http] = [Port::Resp, Port::Grpc, Port::Http].map(|port| network.address(member, port));
             format!("{}:{member}={}/{resp}/{grpc}/{http}", member.node + 1, network.peer_address(member))
         });
-        let regions = REGIONS.iter().enumerate().map(|(region, name)| {
+        let regions = REGIONS[..network.regions].iter().enumerate().map(|(region, name)| {
             let peers = Vec::from_iter(Host::of(region, network.nodes).map(|peer| network.peer_address(peer)));
             format!("{region}:{name}={}", peers.join("/"))
         });
@@ -161,7 +161,8 @@ impl Cluster {
         vec![
             ("node.name", host.to_string()),
             ("node.id", (host.node + 1).to_string()),
-            // Earlier releases ignore this variable.
+            // Earlier releases ignore these two.
+            ("region.witness", (network.witness() == Some(host)).to_string()),
             ("node.zone", format!("zone-{}", host.zone(network.nodes))),
             ("node.data_dir", path(&format!("{host}/data"))),
             ("node.threads", (cores / self.hosts().len()).max(1).to_string()),

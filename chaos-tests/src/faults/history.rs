@@ -14,6 +14,8 @@ pub struct History {
     pub unix_ms: u64,
     /// The regions where the trouble is.
     pub troubled: Vec<usize>,
+    /// Whether the third site is a witness, which has no users.
+    pub has_witness: bool,
     /// Single nodes that the fault takes out.
     pub victims: Vec<Host>,
     pub fault_began: f64,

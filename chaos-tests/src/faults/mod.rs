@@ -164,7 +164,8 @@ async fn connect(
         Some(namespaces) => Transport::Real(namespaces),
         None => Transport::Emulated(Proxies::start().await?),
     };
-    Ok(Network::new(transport, dns, nodes, Duration::from_millis(args.delay_ms)))
+    let regions = topology::REGIONS.len() - usize::from(args.witness);
+    Ok(Network::new(transport, dns, (regions, nodes), Duration::from_millis(args.delay_ms)))
 }
 
 /// A signal drops the work, which kills its nodes and removes their files.
@@ -185,7 +186,10 @@ fn describe_setup(args: &FaultsArgs, seed: u64, no_namespaces: Option<&anyhow::E
     });
     let FaultsArgs { nodes, delay_ms, rate, .. } = args;
     let data = if has_mounts { "in memory" } else { "on disk" };
-    format!("{network}\n3 x {nodes} nodes, {delay_ms} ms one way, data {data}, {rate} pages/s per region, seed {seed}.")
+    let regions = if args.witness { "A witness and 2" } else { "3" };
+    format!(
+        "{network}\n{regions} x {nodes} nodes, {delay_ms} ms one way, data {data}, {rate} pages/s per region, seed {seed}."
+    )
 }
 
 fn resolve(program: &Path) -> anyhow::Result<PathBuf> {

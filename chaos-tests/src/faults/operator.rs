@@ -2,7 +2,7 @@
 
 use super::{
     network::{Network, Port},
-    topology::{Host, REGIONS, next_region},
+    topology::{Host, REGIONS},
 };
 use anyhow::{Context, ensure};
 use serde_json::{Value, json};
@@ -75,7 +75,7 @@ impl Operator {
     /// Waits until the next region shows this one in one of these phases.
     pub async fn wait_for_phase(&self, region: usize, phases: &[&str]) -> anyhow::Result<()> {
         poll(2 * SETTLE_TIMEOUT, async || {
-            let status = self.get(Host { region: next_region(region, 1), node: 0 }, "/v1/regions").await?;
+            let status = self.get(Host { region: self.0.next_region(region, 1), node: 0 }, "/v1/regions").await?;
             let phase = &status["regions"][region]["phase"];
             ensure!(phases.iter().any(|wanted| phase == wanted), "region {} is {phase}", REGIONS[region]);
             Ok(())
@@ -86,18 +86,30 @@ impl Operator {
     /// Whether a new cluster has its leases and all voters of its control group.
     pub async fn check_bootstrapped(&self) -> anyhow::Result<()> {
         let status = self.get(Host { region: 0, node: 0 }, "/v1/regions").await?;
+        if let Some(witness) = self.0.witness() {
+            if status["witness"].is_null() {
+                let (number, nodes) = (witness.region, [self.0.peer_address(witness)]);
+                let new = json!({ "region": REGIONS[number], "number": number, "nodes": nodes, "witness": true });
+                self.post(Host { region: 0, node: 0 }, "/v1/regions/add", &new).await?;
+            }
+            self.check_ready(witness).await?;
+            ensure!(status["witness"]["behind"] == json!([]), "a region is behind");
+        }
         let leased = items(&status["regions"]).iter().filter(|region| region["leased"] == true).count();
-        ensure!(leased == REGIONS.len(), "only {leased} regions have a lease");
+        ensure!(leased == self.0.regions, "only {leased} regions have a lease");
         // Releases without automatic failback have one voter per region.
         let has_all_voters = status["regions"][0].get("failback_after_ms").is_some() && self.0.nodes >= 3;
         let voters = items(&status["control"]["voters"]).len();
-        ensure!(voters >= REGIONS.len() * if has_all_voters { 3 } else { 1 }, "the control group has {voters} voters");
+        ensure!(
+            voters >= REGIONS.len() + if has_all_voters { 2 * self.0.regions } else { 0 },
+            "the control group has {voters} voters"
+        );
         Ok(())
     }
 
     /// Whether no replica has to move any more.
     pub async fn check_placed(&self) -> anyhow::Result<()> {
-        for (region, name) in REGIONS.iter().enumerate() {
+        for (region, name) in REGIONS[..self.0.regions].iter().enumerate() {
             let plan = self.get(Host { region, node: 0 }, "/v1/rebalance").await?;
             ensure!(items(&plan["moves"]).is_empty() && items(&plan["coming"]).is_empty(), "{name} is moving replicas");
         }
@@ -106,14 +118,14 @@ impl Operator {
 
     /// Whether all nodes are ready, and every region that was away has reconciled its writes and caught up.
     pub async fn check_returned(&self) -> anyhow::Result<()> {
-        for host in Host::all(self.0.nodes) {
+        for host in self.0.hosts() {
             self.check_ready(host).await?;
         }
         for region in self.views().await? {
             let is_back = region["phase"] == "serving" || region["phase"] == "returning" && region["diverged"] != true;
             ensure!(is_back, "region {} is {}", region["region"], region["phase"]);
         }
-        for host in Host::all(self.0.nodes) {
+        for host in self.0.hosts() {
             let metrics = self.send(host, "/metrics", None, REQUEST_TIMEOUT).await?;
             let lines = metrics.lines().filter(|line| line.starts_with("sojourn_stream_lag_seconds"));
             let lag_s = lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).fold(0.0, f64::max);
@@ -141,7 +153,7 @@ impl Operator {
 
     /// Each region as each region sees it: one that was cut off may not know of its failover yet.
     async fn views(&self) -> anyhow::Result<Vec<Value>> {
-        let asked = (0..REGIONS.len()).map(|region| self.get(Host { region, node: 0 }, "/v1/regions"));
+        let asked = (0..self.0.regions).map(|region| self.get(Host { region, node: 0 }, "/v1/regions"));
         let views = futures::future::try_join_all(asked).await?;
         Ok(views.iter().flat_map(|view| items(&view["regions"])).cloned().collect())
     }

@@ -5,7 +5,7 @@ use super::{
     fault::{Abilities, Fault, Links, Nodes},
     network::{Disconnect, Impairment},
     rows::{Row, Target},
-    topology::{Place, REGIONS},
+    topology::{Host, Place, REGIONS, WITNESS},
 };
 use rand::Rng;
 use std::time::Duration;
@@ -56,6 +56,29 @@ impl Drill {
         });
         let (name, text) = (format!("random-{number}"), Vec::from_iter(texts).join(", and "));
         Self { name, text, steps, target: Target::Drawn, contract: Contract::SAFETY, seed: random.random() }
+    }
+
+    /// The drill at each of two regions and, if it hits a whole site, at their witness. No user may notice that.
+    pub fn at_each_site(&self) -> Vec<Self> {
+        let hits_site = |step: &Step| {
+            matches!(
+                step.fault,
+                Fault::Kill(Nodes::Region)
+                    | Fault::Freeze(Nodes::Region)
+                    | Fault::Impair(Links::Region | Links::Inbound, _)
+            )
+        };
+        let at_site = |region: usize| {
+            let at = Place { host: Host { region, node: 0 }, other: usize::from(region == 0) };
+            let (site, target, contract) = if at.host == WITNESS {
+                ("the witness", Target::Drawn, Contract::UNNOTICED)
+            } else {
+                (REGIONS[region], Target::ShardLeader, self.contract)
+            };
+            let steps = self.steps.iter().map(|step| Step { at, ..*step }).collect();
+            Self { text: format!("{}, at {site}", self.text), steps, target, contract, ..self.clone() }
+        };
+        (0..WITNESS.region + usize::from(self.steps.iter().all(hits_site))).map(at_site).collect()
     }
 
     pub fn has(&self, fault: Fault) -> bool {

@@ -12,7 +12,7 @@ use super::{
     operator::{Operator, SETTLE_TIMEOUT, items, poll},
     plan::{Drill, Step},
     rows::Target,
-    topology::{Host, Place, REGIONS, next_region},
+    topology::{Host, Place, next_region},
     users::Users,
 };
 use crate::figures::save;
@@ -69,6 +69,7 @@ impl Stage<'_> {
         let steps = poll(SETTLE_TIMEOUT, async || aim(drill, &operator).await).await?;
         let (recorder, balancer) = (Recorder::start(), Arc::new(Balancer::new(operator.clone())));
         recorder.lock().troubled = steps.iter().flat_map(|step| step.fault.troubled(step.at)).collect();
+        recorder.lock().has_witness = self.network.witness().is_some();
         recorder.lock().victims =
             steps.iter().flat_map(|step| step.fault.victims(step.at.host, self.network.nodes)).collect();
         let injector = Injector { cluster, operator: &operator, balancer: &balancer, recorder: &recorder };
@@ -80,7 +81,7 @@ impl Stage<'_> {
 
         let users = Arc::new(Users::new(balancer.clone(), recorder.clone(), self.rate));
         users.populate(host.region, drill.contract.served_within_s.map_or(Duration::ZERO, |_| length)).await?;
-        record_epochs(&operator, host, &recorder).await?;
+        record_epochs(&operator, Host { region: 0, node: 0 }, &recorder).await?;
         let _watchers = watch(&operator, &balancer, &recorder);
         let mut visits = JoinSet::new();
         visits.spawn(users.clone().arrive(drill.seed));
@@ -119,7 +120,7 @@ async fn wait_until_healthy(cluster: &Cluster, operator: &Operator) -> anyhow::R
             // A miss needs every region's answer.
             let balancer = &balancer;
             let look_up = |region| async move { balancer.connect(region).await?.call(&[b"GET", b"absent"]).await };
-            join_all((0..REGIONS.len()).map(look_up)).await.into_iter().try_for_each(|reply| reply.map(drop))?;
+            join_all((0..operator.0.regions).map(look_up)).await.into_iter().try_for_each(|reply| reply.map(drop))?;
         }
         Ok(())
     })
@@ -162,10 +163,10 @@ async fn recover(Injector { operator, balancer, recorder, .. }: &Injector<'_>) -
 /// Records readiness and epochs until the result is dropped.
 fn watch(operator: &Operator, balancer: &Arc<Balancer>, recorder: &Recorder) -> JoinSet<()> {
     let (mut tasks, nodes) = (JoinSet::new(), operator.0.nodes);
-    for host in Host::all(nodes) {
+    for host in operator.0.hosts() {
         tasks.spawn(balancer.clone().watch(host, recorder.clone()));
     }
-    for region in 0..REGIONS.len() {
+    for region in 0..operator.0.regions {
         let (operator, recorder) = (operator.clone(), recorder.clone());
         tasks.spawn(async move {
             for node in (0..nodes).cycle() {

@@ -6,6 +6,9 @@ use std::fmt;
 
 pub const REGIONS: [&str; 3] = ["na", "eu", "apac"];
 
+/// With `--witness`, this host is the witness, and the others of its region are unused.
+pub const WITNESS: Host = Host { region: 2, node: 0 };
+
 /// Per region.
 const ZONES: usize = 3;
 

@@ -3,7 +3,7 @@
 use super::{
     balancer::Balancer,
     history::{Action, Habit, Page, Read, Recorder, Session},
-    topology::{Host, REGIONS, next_region},
+    topology::Host,
 };
 use anyhow::{Context, bail, ensure};
 use futures::{StreamExt, stream};
@@ -60,7 +60,7 @@ impl Users {
     /// Logs in the first users, and enough others to leave the region `lost` for the time `outage`.
     pub async fn populate(&self, lost: usize, outage: Duration) -> anyhow::Result<()> {
         let habits = MIX.into_iter().cycle().take(self.rate * THINK_S);
-        let residents = habits.flat_map(|habit| (0..REGIONS.len()).map(move |home| (home, habit)));
+        let residents = habits.flat_map(|habit| (0..self.regions()).map(move |home| (home, habit)));
         let leavers = std::iter::repeat_n((lost, Habit::Leaves), outage.div_duration_f64(LEAVER_INTERVAL) as usize);
         let all = stream::iter(leavers.chain(residents));
         all.for_each_concurrent(CONCURRENCY, |(home, habit)| self.log_in(home, habit)).await;
@@ -73,10 +73,11 @@ impl Users {
     pub async fn arrive(self: Arc<Self>, seed: u64) {
         let (mut random, mut due, mut pages) = (StdRng::seed_from_u64(seed), Instant::now(), JoinSet::new());
         while !*self.stopped.borrow() {
-            let (home, habit) = (random.random_range(0..REGIONS.len()), MIX[random.random_range(0..MIX.len())]);
+            let (home, habit) = (random.random_range(0..self.regions()), MIX[random.random_range(0..MIX.len())]);
             pages.spawn(self.clone().visit(home, habit, random.random()));
-            due +=
-                Duration::from_secs_f64((1.0 - random.random::<f64>()).ln().abs() / (self.rate * REGIONS.len()) as f64);
+            due += Duration::from_secs_f64(
+                (1.0 - random.random::<f64>()).ln().abs() / (self.rate * self.regions()) as f64,
+            );
             sleep_until(due).await;
         }
         pages.join_all().await;
@@ -88,7 +89,8 @@ impl Users {
         while let Some(session) = self.take_idle(home, Habit::Leaves) {
             sleep(LEAVER_INTERVAL).await;
             let users = self.clone();
-            pages.spawn(async move { users.load(session, Action::Save(1), next_region(home, 1 + session % 2)).await });
+            let region = self.balancer.network().next_region(home, 1 + session % (self.regions() - 1));
+            pages.spawn(async move { users.load(session, Action::Save(1), region).await });
         }
         pages.join_all().await;
     }
@@ -104,8 +106,15 @@ impl Users {
             CONCURRENCY,
             |(number, session)| async move {
                 let has_ended = session.pages.iter().any(|page| page.action == Action::Logout);
-                for steps in (0..REGIONS.len()).filter(|steps| has_ended || *steps != 1 + number % 2) {
-                    while self.load(number, Action::Audit, next_region(session.home, steps)).await.error.is_some() {
+                for steps in
+                    (0..self.regions()).filter(|steps| has_ended || self.regions() == 2 || *steps != 1 + number % 2)
+                {
+                    while self
+                        .load(number, Action::Audit, self.balancer.network().next_region(session.home, steps))
+                        .await
+                        .error
+                        .is_some()
+                    {
                         sleep(Duration::from_secs(1)).await;
                     }
                 }
@@ -113,6 +122,10 @@ impl Users {
         );
         // The judge reports the sessions that were not read.
         let _incomplete = tokio::time::timeout(AUDIT_TIMEOUT, reads).await;
+    }
+
+    fn regions(&self) -> usize {
+        self.balancer.network().regions
     }
 
     async fn visit(self: Arc<Self>, home: usize, habit: Habit, chance: f64) {
@@ -123,7 +136,7 @@ impl Users {
         let region = match habit {
             Habit::Stays => home,
             Habit::Follows => self.balancer.nearest_ready(home),
-            Habit::Travels | Habit::Leaves => next_region(home, 1),
+            Habit::Travels | Habit::Leaves => self.balancer.network().next_region(home, 1),
         };
         if chance < 2.0 * LOGIN_SHARE {
             if self.load(session, Action::Logout, region).await.wrote {
@@ -162,7 +175,7 @@ impl Users {
     async fn replay(&self, session: usize, home: usize) {
         for (turn, pause_s) in REPLAY_PAUSES_S.into_iter().enumerate() {
             sleep(Duration::from_secs(pause_s)).await;
-            self.load(session, Action::Replay, next_region(home, turn + 1)).await;
+            self.load(session, Action::Replay, self.balancer.network().next_region(home, turn + 1)).await;
         }
     }
 

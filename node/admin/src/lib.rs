@@ -10,6 +10,7 @@ mod openapi;
 mod operation;
 mod probes;
 pub mod status;
+mod witness;
 
 pub use admin::operations;
 pub use operation::{Call, EncodedCall, Html, Operation, PlainText, WebSocket};

@@ -137,13 +137,13 @@ pub fn plan_handover(state: &ControlState, observed: &Observed, patience: &Failo
 
 fn is_lost(state: &ControlState, region: &Region, observed: &Observed, patience: &FailoverTimeouts) -> bool {
     let acts = state.regions.values().any(|home| home.holders().contains(&region.id));
-    let there = state.members().filter(|other| other.id != region.id && observed.is_there(other.id, patience));
-    acts && state.is_automatic(region.id)
+    let there = state.sites().filter(|other| *other != region.id && observed.is_there(*other, patience));
+    acts && state.may_fence(region.id)
         // Its shards renew a lease for each home region that it acts for, so a single renewed lease proves that it is running.
         && !observed.may_write(state, region, patience)
         // It cannot get a lease now. Fencing it would restart the handover, and two regions could do that to each other forever.
         && !(state.is_awaited(region.id) && observed.is_there(region.id, patience))
-        && 2 * there.count() > state.members().count()
+        && 2 * there.count() > state.sites().count()
         && observed.now_ms.saturating_sub(observed.available_since_ms) >= patience.asking_ms
         // A region that has just joined, adopted leases or taken over again has not requested a lease yet.
         && observed.since_change_ms(region.id) >= assumed_ms(region.lease_ms_max)
@@ -160,6 +160,7 @@ fn plan_step(state: &ControlState, home: &Region, observed: &Observed, patience:
         }
         Phase::Gathering(handover) => {
             let answered = |region: &RegionId| handover.reports.contains_key(region);
+            let is_fit = |region| answered(&region) && state.will_have_logouts(region, handover);
             let waited_ms = observed.since_change_ms(home.id);
             let silent = state.members().filter(|region| !answered(&region.id));
             let silent_writers = Vec::from_iter(silent.filter(|region| observed.may_write(state, region, patience)));
@@ -172,7 +173,7 @@ fn plan_step(state: &ControlState, home: &Region, observed: &Observed, patience:
                     // fetch those moves now: a later failover could name it without any region that knows of them.
                     let may_miss_moves = !state.residency.staying.is_empty()
                         && silent_writers.iter().any(|region| state.is_leased(region.id));
-                    return (is_complete && !may_miss_moves)
+                    return (is_complete && !may_miss_moves && is_fit(home.id))
                         .then(|| Step::Name { successors: Successors::one(home.id) });
                 }
                 // The home region was about to take over. If it cannot, the regions that acted continue without it,
@@ -181,14 +182,13 @@ fn plan_step(state: &ControlState, home: &Region, observed: &Observed, patience:
                     return None;
                 }
             }
-            let enough = handover.cause != Cause::Lost || 2 * handover.reports.len() > state.members().count();
-            if !enough || silent_may_write {
+            if !state.has_enough_reports(handover) || silent_may_write {
                 return None;
             }
             // If all regions that acted are declared lost at once, one of them has to start. The home region has
             // answered, so it is back.
-            let itself = (home.may_act_again() && answered(&home.id)).then_some(home.id);
-            let heir = heir_among(state, home, |other| answered(&other)).or(itself)?;
+            let itself = (home.may_act_again() && is_fit(home.id)).then_some(home.id);
+            let heir = heir_among(state, home, is_fit).or(itself)?;
             Some(Step::Name { successors: Successors::one(heir) })
         }
     }

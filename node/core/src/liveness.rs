@@ -98,7 +98,7 @@ impl Liveness {
 
     /// A region that should be fenced now, and why.
     pub fn find_failed(&self, state: &ControlState, now_ms: u64) -> Option<(RegionId, Failure)> {
-        state.members().filter(|region| state.is_automatic(region.id)).find_map(|region| {
+        state.members().filter(|region| state.may_fence(region.id)).find_map(|region| {
             let failure = self.failure(state, region.id, now_ms)?;
             is_relied_on(state, region, failure).then_some((region.id, failure))
         })
@@ -152,9 +152,9 @@ impl Liveness {
     }
 }
 
-/// Whether `test` holds for a majority of all regions, not counting `region`.
+/// Whether `test` holds for a majority of all sites, not counting `region`.
 fn are_most_others(state: &ControlState, region: RegionId, test: impl Fn(RegionId) -> bool) -> bool {
-    2 * state.members().filter(|other| other.id != region && test(other.id)).count() > state.members().count()
+    2 * state.sites().filter(|other| *other != region && test(*other)).count() > state.sites().count()
 }
 
 /// Whether fencing the region would change anything. One that is fenced and still heard would only report again.

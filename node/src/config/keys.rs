@@ -125,6 +125,12 @@ pub const KEYS: &[Key] = &[
         Some("3"),
         "Replication factor (voters per Raft group); fixed at bootstrap. Use 1 for a single node",
     ),
+    typed(
+        "region.witness",
+        Form::Switch,
+        Some("false"),
+        "Run as the witness of the two regions in `world.regions`: one node that votes on failovers and holds no sessions",
+    ),
     typed("region.coordinates", Form::Coordinates, None, "Latitude and longitude; na, eu and apac have defaults"),
     typed(
         "region.founders",

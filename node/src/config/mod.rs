@@ -221,6 +221,11 @@ impl NodeConfig {
     fn contradictions(&self) -> Vec<Fault> {
         let mut found = self.other_regions.faults(self.world, &self.region);
         found.extend(self.listen.taken_twice());
+        let WorldConfig { is_witness, neighbours, .. } = &self.other_regions;
+        if *is_witness && (neighbours.len() < 2 || self.founders.len() > 1 || self.join.is_some()) {
+            let fix = "a witness is a single node, with a `region.id` of its own and both regions in `world.regions`";
+            found.push(Fault::bad_value("region.witness", "true", fix));
+        }
         if let Some(zone) = self.zone.as_ref().filter(|zone| !is_zone_name(zone)) {
             found.push(Fault::bad_value("node.zone", zone, "use up to 63 letters, digits, `-`, `_` or `.`"));
         }

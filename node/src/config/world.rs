@@ -46,6 +46,8 @@ impl WorldSecret {
 pub struct WorldConfig {
     /// The other regions by number; empty in a world of one region.
     pub neighbours: BTreeMap<RegionId, Neighbour>,
+    /// Whether this node is their witness.
+    pub is_witness: bool,
     /// The world's secret, if configured.
     pub secret: Option<WorldSecret>,
     /// The one before it, if configured.
@@ -96,6 +98,7 @@ impl Source<'_> {
         Ok(WorldConfig {
             failover: self.failover(neighbours.len() + 1)?,
             neighbours,
+            is_witness: self.flag("region.witness"),
             secret,
             secret_before,
             outbound_proxy,
@@ -241,9 +244,9 @@ impl WorldConfig {
         let (has_others, has_former) = (!self.neighbours.is_empty(), self.secret_before.is_some());
         let is_same = has_former && self.secret == self.secret_before;
         let found = [
-            self.area_fault(region),
+            self.area_fault(region).filter(|_| !self.is_witness),
             (world.is_none() && has_others).then(|| missing("region.world", "openssl rand -hex 16")),
-            (self.secret.is_none() && (has_others || has_former))
+            (self.secret.is_none() && (has_others && !self.is_witness || has_former))
                 .then(|| missing("world.secret", "openssl rand -hex 32")),
             is_same.then(|| {
                 Fault::bad_value(

@@ -36,6 +36,7 @@ pub mod survival;
 pub mod thresholds;
 mod topic;
 mod versions;
+pub(crate) mod witness;
 mod zones;
 
 pub use certificates::AUTHORITY;

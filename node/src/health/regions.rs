@@ -1,6 +1,6 @@
 //! Regions that are lost or may not write, and whether another one could be lost.
 
-use super::{areas, kinds, remedy, thresholds::Thresholds};
+use super::{areas, kinds, remedy, thresholds::Thresholds, witness};
 use sojourn_admin::{
     Seen, SeenNode, SeenRegion,
     api::{RegionStatus, Regions},
@@ -20,6 +20,7 @@ pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
     let view = View { seen, asked, world };
     let mut findings: Vec<Finding> = refused.collect();
     findings.extend(view.agreement());
+    findings.extend(witness::finding(asked, world));
     findings.extend(view.lost_partner(thresholds.silence));
     // Without a control group, what is known of the regions is old, and nobody could act on it.
     let known = world.regions.iter().filter(|_| world.version == 0 || world.control.is_some());
@@ -192,16 +193,19 @@ impl View<'_> {
         let since = about(silent);
         let Some(here) = self.seen.region(name) else {
             // Who writes without leases may still do so, whatever the others have agreed on.
-            if is_automatic(self.world) && region.leased {
+            let unfit = witness::unfit_successor(self.world, name);
+            if is_automatic(self.world) && region.leased && unfit.is_none() && self.world.control.is_some() {
                 let problem = format!(
                     "The control group has had no contact with {name} for {since}: another region failure could cause \
                      quorum loss."
                 );
                 return Some(kinds::REGION_UNHEARD.warning(name, problem, self.bring_back(name)));
             }
+            let risk =
+                unfit.map(|other| format!(" That can undo the logouts that {other} has missed.")).unwrap_or_default();
             let problem = format!(
                 "{name} has been unreachable for {since} and will not fail over automatically. Confirm that it is \
-                 down before you force a failover."
+                 down before you force a failover.{risk}"
             );
             let failover = format!("region failover {} --force", remedy::word(name));
             return Some(kinds::REGION_SILENT.critical(name, problem, remedy::sojourn(&failover, self.asked)));
@@ -232,8 +236,8 @@ fn is_automatic(world: &Regions) -> bool {
 /// Whether more than half of the regions would be left.
 fn may_lose_another(world: &Regions) -> bool {
     let members = world.regions.iter().filter(|region| region.phase != "forgotten");
-    let away = members.clone().filter(|region| region.away).count();
-    2 * (away + 1) < members.count()
+    let away = members.filter(|region| region.away).count();
+    2 * (away + 1) < world.sites()
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ pub fn judge(seen: &Seen, _: &Thresholds) -> Option<Vec<Finding>> {
         }
     }
     let regions = world.regions.iter().filter(|region| region.phase != "forgotten").count();
-    if world.version > 0 && world.failover == "automatic" && regions < AUTOMATIC_REGIONS_MIN {
+    if world.version > 0 && world.failover == "automatic" && world.sites() < AUTOMATIC_REGIONS_MIN {
         let problem =
             format!("Automatic failover needs at least {AUTOMATIC_REGIONS_MIN} regions; this cluster has {regions}.");
         let remedy = remedy::sojourn("region policy --failover operator", asked);

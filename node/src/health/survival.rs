@@ -1,6 +1,6 @@
 //! Which failures a cluster would survive at present. These are statements, not findings: they never change an exit code.
 
-use super::{namespaces, remedy, zones};
+use super::{namespaces, remedy, witness, zones};
 use serde::Serialize;
 use sojourn_admin::{
     Seen, SeenRegion,
@@ -106,18 +106,21 @@ fn zone_loss(SeenRegion { status, .. }: &SeenRegion) -> (Verdict, String) {
 
 fn region_loss(world: &Regions) -> (Verdict, String) {
     let members = || world.regions.iter().filter(|region| region.phase != "forgotten");
-    let (all, present) = (members().count(), members().filter(|region| !region.away).count());
+    let (all, present) = (world.sites(), members().filter(|region| !region.away).count());
     if present < 2 {
         return (Verdict::No, "no, there is no other region to take over".to_owned());
     }
+    let has_witness = world.witness.as_ref().is_some_and(|it| witness::votes(world, it));
     let reason = if all < AUTOMATIC_REGIONS_MIN {
-        "automatic failover needs three regions"
+        "automatic failover needs three regions or a witness"
     } else if world.failover != "automatic" {
         "failover is manual"
-    } else if 2 * (present - 1) <= all || world.control.is_none() {
+    } else if 2 * (present - 1 + usize::from(has_witness)) <= all || world.control.is_none() {
         "the remaining regions would have no majority"
     } else if members().any(|region| !region.away && !region.leased) {
         "not all regions hold a lease yet"
+    } else if world.witness.as_ref().is_some_and(|it| !it.behind.is_empty()) {
+        "a region has not caught up yet"
     } else if world.staying.is_empty() {
         return by_itself();
     } else {
@@ -132,10 +135,11 @@ fn notes(asked: &SeenRegion, world: &Regions) -> Vec<Note> {
     let mut note = |text: &str, arguments: &str| {
         notes.push(Note { text: text.to_owned(), command: remedy::sojourn(arguments, asked) })
     };
-    if regions >= AUTOMATIC_REGIONS_MIN {
+    if world.sites() >= AUTOMATIC_REGIONS_MIN {
         if world.failover != "automatic" {
+            let sites = if world.witness.is_some() { "a witness".to_owned() } else { format!("{regions} regions") };
             note(
-                &format!("Failover is manual. With {regions} regions it can be automatic."),
+                &format!("Failover is manual. With {sites} it can be automatic."),
                 "region policy --failover automatic",
             );
         }

@@ -51,6 +51,7 @@ mod user_sessions;
 mod users;
 mod wan;
 mod wire;
+mod witness;
 mod world;
 mod zones;
 

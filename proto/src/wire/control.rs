@@ -7,7 +7,7 @@ use sojourn_core::{
     control::{
         Acting, Admitted, AreaRefusal, Cause, Compliance, ControlCommand, ControlOutcome, ControlRefusal, ControlState,
         Diagnosis, FailoverMode, FailoverPolicy, Failures, FeedPosition, Gap, Grant, Grantors, Handover, Incident,
-        Phase, Region, Routing, Stage, Step, Successors, WayBack, WorldNamespace,
+        Phase, Region, Routing, Stage, Step, Successors, WayBack, Witness, WitnessRefusal, WorldNamespace,
     },
     lease::{GrantReport, LeaseRequest},
     liveness::Failure,
@@ -113,8 +113,11 @@ wire_struct!(ControlState {
     @13 admitted,
     @13 rehomes_by_default,
     @14 incidents,
+    @14 witnesses,
 });
-wire_struct!(Admitted { name, entrances });
+wire_struct!(Admitted { name, entrances, @14 is_witness });
+wire_struct!(Witness { id, name, mark, entrances, voter, behind, behind_since });
+wire_enum!(WitnessRefusal { 0 => NeedsTwoRegions, 1 => Exists[name], 2 => WrongRole[name] });
 wire_struct!(Grantors { nodes, since, unsealed, has_older_leases }, may_be_left_out: |grantors| grantors.nodes.is_empty());
 wire_struct!(LeaseRequest { node, seen, homes, is_healthy });
 wire_struct!(GrantReport { uptime_ms, quiet_ms });
@@ -155,6 +158,9 @@ wire_enum!(ControlCommand {
     @14 96 => FailOver { region, cause, at, diagnosis },
     @14 97 => SetIsolation { keeps_serving },
     @14 98 => WithdrawAdmission { region },
+    @14 99 => JoinWitness { region, mark, name, entrances, voter },
+    @14 100 => RetireWitness { region },
+    @14 101 => ConfirmSync { since },
 });
 
 wire_enum!(Step {
@@ -202,4 +208,5 @@ wire_enum!(ControlRefusal {
     @4 25 => LeaseBelowDistance { lease_ms, round_trip_ms },
     @6 29 => User[refusal],
     @11 30 => Area[refusal],
+    @14 31 => Witness[refusal],
 });

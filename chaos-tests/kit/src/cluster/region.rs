@@ -180,7 +180,12 @@ impl Region {
 
     /// Sets a node's zone from its next start on.
     pub fn set_zone(&mut self, position: usize, zone: &str) {
-        self.nodes[position].launch.environment.extend([(environment_name("node.zone"), zone.to_owned())]);
+        self.configure(position, "node.zone", zone);
+    }
+
+    /// Sets a configuration key of one node from its next start on.
+    pub fn configure(&mut self, position: usize, key: &str, value: &str) {
+        self.nodes[position].launch.environment.extend([(environment_name(key), value.to_owned())]);
     }
 
     /// Has a node heed [`Node::set_clock`] from its next start on.

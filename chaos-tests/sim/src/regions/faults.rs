@@ -117,8 +117,8 @@ fn preferred(plan: &Plan) -> &'static [Fault] {
 }
 
 fn fire(regions: &Arc<Regions>, fault: Fault, rng: &mut StdRng) {
-    let region = rng.random_range(0..regions.all.len());
-    let world = &regions.all[region];
+    let region = rng.random_range(0..regions.sites().len());
+    let world = regions.sites()[region];
     let machine = rng.random_range(0..world.machines.len());
     let mut lasts = Duration::from_millis(rng.random_range(50..3_500));
     if regions.plan.is_long() && matches!(fault, Fault::Part | Fault::OneWay | Fault::Isolate | Fault::Lose) {
@@ -165,7 +165,7 @@ fn fire(regions: &Arc<Regions>, fault: Fault, rng: &mut StdRng) {
 
 /// The ways between nodes that a fault cuts, each from one node to another.
 fn ways_hit(regions: &Regions, fault: Fault, region: usize, rng: &mut StdRng) -> Vec<(NodeId, NodeId)> {
-    let others = regions.others(region);
+    let others = regions.other_sites(region);
     let hit = if fault == Fault::Isolate { others } else { others.choose(rng).copied().into_iter().collect() };
     if fault == Fault::OneWay { ways_out(regions, region, hit) } else { ways(regions, region, hit) }
 }

@@ -93,7 +93,7 @@ pub fn lease_ms(plan: &Plan, rng: &mut StdRng) -> u64 {
 /// Loses a region while the world is being founded.
 pub async fn early(regions: Arc<Regions>, mut rng: StdRng) {
     tokio::time::sleep(Duration::from_millis(rng.random_range(0..EARLY_MS_MAX))).await;
-    let region = rng.random_range(0..regions.all.len());
+    let region = rng.random_range(0..regions.sites().len());
     let loss = *LOSSES.choose(&mut rng).unwrap_or(&Loss::Power);
     let lasts = Duration::from_millis(rng.random_range(400..assumed_ms(regions.lease_ms) + LONGER_MS_MAX));
     regions.history.ledger.note(format_args!("EARLY LOSS of region {region} ({loss:?}) for {lasts:?}"));
@@ -110,7 +110,7 @@ pub async fn run(regions: Arc<Regions>, mut rng: StdRng, over: Duration) {
         if regions.history.ledger.now() >= over {
             return;
         }
-        let drawn = rng.random_range(0..regions.all.len());
+        let drawn = rng.random_range(0..regions.sites().len());
         let region = preferred(&regions).unwrap_or(drawn);
         let loss = *kinds(&regions.plan).choose(&mut rng).unwrap_or(&Loss::Power);
         let least_ms = if brings_out_leases(&regions.plan) { TAKEOVER_MS } else { 0 };
@@ -150,7 +150,7 @@ fn preferred(regions: &Regions) -> Option<usize> {
 }
 
 async fn lose(regions: &Arc<Regions>, region: usize, loss: Loss, lasts: Duration, rng: &mut StdRng) {
-    let world = &regions.all[region];
+    let world = regions.sites()[region];
     match loss {
         Loss::Power | Loss::Killed => {
             world.end_all(if loss == Loss::Power { End::Power } else { End::Process });
@@ -158,7 +158,7 @@ async fn lose(regions: &Arc<Regions>, region: usize, loss: Loss, lasts: Duration
             region_faults::switch_on(world, 300, rng);
         }
         Loss::CutOff | Loss::Silenced | Loss::Mute => {
-            let others = regions.others(region);
+            let others = regions.other_sites(region);
             let ways =
                 if loss == Loss::Mute { ways_out(regions, region, others) } else { ways(regions, region, others) };
             let silent = loss == Loss::Silenced;
@@ -176,8 +176,8 @@ async fn lose(regions: &Arc<Regions>, region: usize, loss: Loss, lasts: Duration
 }
 
 async fn daze(regions: &Regions, region: usize, lasts: Duration) {
-    let (world, own) = (&regions.all[region], regions.numbers(region));
-    let mut ways = ways(regions, region, regions.others(region));
+    let (world, own) = (regions.sites()[region], regions.numbers(region));
+    let mut ways = ways(regions, region, regions.other_sites(region));
     ways.retain(|(_, to)| own.contains(to));
     // Long enough for every node to ask for its leases.
     cut(regions, &ways, true, true);

@@ -29,6 +29,7 @@ mod shifts;
 mod story;
 mod strong;
 mod travels;
+mod witness;
 mod workload;
 
 use super::{
@@ -77,6 +78,8 @@ pub struct Regions {
     pub plan: Plan,
     /// The regions, in the order of their numbers.
     pub all: Vec<Arc<World>>,
+    /// Their witness, which has the next number.
+    pub witness: Option<Arc<World>>,
     /// The network between them.
     pub wan: SimulatedNetwork,
     /// What went over it when.
@@ -128,7 +131,8 @@ impl Regions {
         };
         let migration = migration::Migration::new(plan.old_stores());
         let has_two_shards = plan.scene() == Some(Scene::OvertakenPages);
-        let regions = (0..plan.regions).zip(sizes.iter().copied()).map(|(region, nodes)| {
+        let sites = (0..).zip(sizes.iter().copied().chain(plan.has_witness().then_some(1)));
+        let mut sites = sites.map(|(region, nodes)| {
             let neighbours = (0..plan.regions).filter(|other| *other != region).map(neighbour).collect();
             let abroad = Abroad {
                 network: wan.clone(),
@@ -151,13 +155,14 @@ impl Regions {
             };
             region_faults::set_up(plan, seat, suspended.clone(), rng)
         });
-        let all = regions.collect();
+        let (all, witness) = (sites.by_ref().take(sizes.len()).collect(), sites.next());
         let catalog = Catalog::new(plan.regions, mint_key, plan.logs_in_slowly());
         let history = History::new(plan.print);
         let (lease_ms, person_waits) = (founding.lease_ms, AtomicBool::new(false));
         Self {
             plan: plan.clone(),
             all,
+            witness,
             wan,
             contacts,
             history,
@@ -212,9 +217,19 @@ impl Regions {
         (0..self.all.len()).filter(|other| *other != region).collect()
     }
 
+    /// The regions, then the witness.
+    pub fn sites(&self) -> Vec<&Arc<World>> {
+        self.all.iter().chain(&self.witness).collect()
+    }
+
+    /// All sites but one.
+    pub fn other_sites(&self, site: usize) -> Vec<usize> {
+        (0..self.sites().len()).filter(|other| *other != site).collect()
+    }
+
     /// The numbers by which the nodes of a region are known to others.
     pub fn numbers(&self, region: usize) -> Vec<NodeId> {
-        let world = &self.all[region];
+        let world = self.sites()[region];
         world.machines.iter().map(|machine| RemoteRoster::number(world.seat.region, machine.id)).collect()
     }
 }
@@ -227,7 +242,7 @@ fn founding(plan: &Plan, rng: &mut StdRng) -> ControlOptions {
     let rehoming = plan.scene().is_none() && plan.travels();
     match plan.losses() {
         Losses::Automatic => ControlOptions {
-            failover: FailoverMode::Automatic,
+            failover: if plan.has_witness() { FailoverMode::Operator } else { FailoverMode::Automatic },
             lease_ms: losses::lease_ms(plan, rng),
             automatic_failback,
             rehoming,
@@ -262,7 +277,7 @@ pub async fn play(plan: &Plan) -> Report {
     let mut rng = StdRng::seed_from_u64(plan.seed);
     let regions = Arc::new(Regions::new(plan, &mut rng));
     faults::calm(&regions, &mut rng);
-    for world in &regions.all {
+    for world in regions.sites() {
         region_faults::calm(world);
         region_faults::switch_on(world, 50, &mut rng);
     }
@@ -357,8 +372,9 @@ pub async fn play(plan: &Plan) -> Report {
     }
     // What was decided before the heal may be agreed on after it: somebody sees to that to the end.
     decided.send_replace(true);
+    regions.witness.as_deref().into_iter().for_each(witness::check_empty);
     let report = report(&regions, healed);
-    regions.all.iter().for_each(|world| world.end_all(End::Process));
+    regions.sites().iter().for_each(|world| world.end_all(End::Process));
     report
 }
 
@@ -369,7 +385,7 @@ fn report(regions: &Arc<Regions>, healed: Duration) -> Report {
     ledger.with(|book| book.coverage.add("seconds until all was equal", healing.as_secs()));
     ledger.count(format!("runs with consistency {:?}", regions.plan.consistency()));
     let mut report = Report::of(&regions.plan, ledger, oracles::audit(regions));
-    for world in &regions.all {
+    for world in regions.sites() {
         world.ledger.with(|book| {
             report.violations.append(&mut book.violations);
             let (hash, events) = book.trace.sum();

@@ -52,6 +52,9 @@ const LOOK_EVERY_MS: u64 = 250;
 /// Makes the sessions that there are in the beginning, and waits until every region has them. Returns whether all went well.
 pub async fn begin(regions: &Arc<Regions>) -> bool {
     let beginning = async {
+        if let Some(witness) = &regions.witness {
+            super::witness::add(regions, witness).await;
+        }
         let waits = regions.plan.losses() != Losses::Unmet && !regions.plan.loses_early();
         until(50, || !waits || person::unmet(regions).is_none()).await;
         until(50, || regions.plan.loses_early() || samples::is_configured(regions)).await;
@@ -142,7 +145,7 @@ async fn make(world: &Arc<World>, session: &Session) -> bool {
 /// Takes all faults back and starts what is down.
 pub async fn heal(regions: &Arc<Regions>, rng: &mut StdRng) {
     faults::calm(regions, rng);
-    for world in &regions.all {
+    for world in regions.sites() {
         region_faults::calm(world);
         for machine in 0..world.machines.len() {
             world.disk(machine).set_capacity_bytes(u64::MAX);

@@ -8,7 +8,7 @@ mod timeline;
 use super::{
     contract::{Check, Contract, Errors, LOGIN_S_MAX, Readiness},
     history::{Action, Habit, History, Load, Page, Read, Session},
-    topology::{REGIONS, next_region},
+    topology::REGIONS,
 };
 use harms::Harm;
 use serde::Serialize;
@@ -148,7 +148,8 @@ struct Rules<'a> {
 
 impl Rules<'_> {
     fn side(&self, session: &Session) -> Side {
-        let visited = next_region(session.home, usize::from(session.habit == Habit::Travels));
+        let regions = REGIONS.len() - usize::from(self.history.has_witness);
+        let visited = (session.home + usize::from(session.habit == Habit::Travels)) % regions;
         let is_troubled = [session.home, visited].iter().any(|region| self.history.troubled.contains(region));
         if is_troubled { Side::Trouble } else { Side::Elsewhere }
     }

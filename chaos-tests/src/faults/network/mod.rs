@@ -13,7 +13,7 @@ pub use link::{Impairment, Path};
 pub use namespaces::Namespaces;
 pub use proxies::Proxies;
 
-use super::topology::{Host, REGIONS, next_region};
+use super::topology::{Host, REGIONS, WITNESS, next_region};
 use link::Link;
 use parking_lot::Mutex;
 use sojourn_test_kit::{Child, Launch};
@@ -42,6 +42,8 @@ pub struct Network {
     pub dns: Option<Dns>,
     /// Per region.
     pub nodes: usize,
+    /// How many regions have users. If only two, the third site is a witness.
+    pub regions: usize,
     /// Between regions, one way.
     delay: Duration,
     /// A list, so that a fault that ends does not heal another one on the same link.
@@ -55,8 +57,22 @@ pub fn wan_paths() -> impl Iterator<Item = Path> {
 }
 
 impl Network {
-    pub fn new(transport: Transport, dns: Option<Dns>, nodes: usize, delay: Duration) -> Self {
-        Self { transport, dns, nodes, delay, impairments: Mutex::default() }
+    pub fn new(transport: Transport, dns: Option<Dns>, (regions, nodes): (usize, usize), delay: Duration) -> Self {
+        Self { transport, dns, nodes, regions, delay, impairments: Mutex::default() }
+    }
+
+    /// The nodes that serve users.
+    pub fn hosts(&self) -> impl Iterator<Item = Host> + use<> {
+        Host::all(self.nodes).take(self.regions * self.nodes)
+    }
+
+    pub fn witness(&self) -> Option<Host> {
+        Some(WITNESS).filter(|witness| witness.region == self.regions)
+    }
+
+    /// The region with users that comes `steps` after this one, in a circle.
+    pub fn next_region(&self, region: usize, steps: usize) -> usize {
+        (region + steps) % self.regions
     }
 
     pub fn is_real(&self) -> bool {

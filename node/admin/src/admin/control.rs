@@ -245,7 +245,7 @@ pub(super) fn require_format_13(node: &Node) -> Result<(), HttpError> {
     require_format(node, 13)
 }
 
-fn require_format(node: &Node, format: u8) -> Result<(), HttpError> {
+pub(super) fn require_format(node: &Node, format: u8) -> Result<(), HttpError> {
     if node.admin.host.written().now() >= format {
         return Ok(());
     }
@@ -268,6 +268,13 @@ async fn agree(node: &Node, name: &str, command: impl FnOnce(RegionId) -> Contro
 
 /// The region called `name`.
 pub(super) fn named<'a>(state: &'a ControlState, name: &str) -> Result<&'a Region, HttpError> {
+    if state.witness().is_some_and(|witness| witness.name == name) {
+        let (error, fix) = (
+            format!("{name} is a witness, and has no sessions"),
+            format!("to remove it, run `sojourn region retire {name}`"),
+        );
+        return Err(HttpError::new(StatusCode::CONFLICT, &error, &fix));
+    }
     state.regions.values().find(|region| region.name == name).ok_or_else(|| {
         let names: Vec<&str> = state.regions.values().map(|region| region.name.as_str()).collect();
         let error = format!("region {name} not found in this cluster; its regions are {}", names.join(", "));

@@ -2,7 +2,7 @@
 
 use super::{
     Answer, Body, HttpError, Node,
-    control::{check_drainable, explained, named, propose, require_format_13, world},
+    control::{check_drainable, explained, named, propose, require_format, require_format_13, world},
 };
 use crate::api::{AddRegion, Done, Draining, RegionChange, RegionName};
 use axum::{Json, http::StatusCode};
@@ -12,7 +12,7 @@ use sojourn_core::{
     RegionId,
     control::{
         AUTOMATIC_REGIONS_MIN, Admitted, ControlCommand, ControlOutcome, ControlRefusal, ControlState, FailoverMode,
-        Phase, Region,
+        Phase, Region, Witness,
     },
 };
 
@@ -26,6 +26,9 @@ pub async fn plan_addition(node: Node, Body(new): Body<AddRegion>) -> Answer<Reg
     let ((control, state), id, name) = (world(&node)?, RegionId(new.number), &new.region);
     if let ControlOutcome::Refused(refusal) = ControlState::clone(&state).apply(admission(&node, &new)?) {
         return Err(explained(NotAgreed::Refused(refusal), &state));
+    }
+    if new.witness {
+        return Ok(witness_addition(&state, &new));
     }
     let (has_joined, is_manual) = (state.regions.contains_key(&id), state.failover.mode == FailoverMode::Operator);
     let steps = [
@@ -46,8 +49,33 @@ pub async fn plan_addition(node: Node, Body(new): Body<AddRegion>) -> Answer<Reg
     Ok(change(&steps, &notes))
 }
 
-fn admission(node: &Node, AddRegion { region, number, nodes }: &AddRegion) -> Result<ControlCommand, HttpError> {
-    require_format_13(node)?;
+fn witness_addition(
+    state: &ControlState,
+    AddRegion { region: name, number, nodes, .. }: &AddRegion,
+) -> Json<RegionChange> {
+    let id = RegionId(*number);
+    let steps = [
+        (format!("Admit {name} as a witness with number {number}"), state.is_witness(id)),
+        (format!("Wait for {name} to join from {}", nodes.join(", ")), state.witness().is_some()),
+        (format!("Give {name} its vote in the control group"), votes(state, id)),
+        ("Make failover automatic".to_owned(), state.members().all(|region| !state.is_behind(region.id))),
+    ];
+    change(&steps, &[(format!("Do not list {name} in `world.regions`."), true)])
+}
+
+fn witness_retirement(state: &ControlState, Witness { id, name, voter, .. }: &Witness) -> Json<RegionChange> {
+    let steps = [
+        ("Make failover manual".to_owned(), voter.is_none()),
+        (format!("Remove {name} from the control group"), !votes(state, *id)),
+    ];
+    change(&steps, &[(format!("Once {name} is retired, stop it. Its name and number cannot be used again."), true)])
+}
+
+fn admission(
+    node: &Node,
+    AddRegion { region, number, nodes, witness }: &AddRegion,
+) -> Result<ControlCommand, HttpError> {
+    require_format(node, if *witness { 14 } else { 13 })?;
     let is_address = |text: &String| {
         text.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
     };
@@ -58,12 +86,24 @@ fn admission(node: &Node, AddRegion { region, number, nodes }: &AddRegion) -> Re
             "list at least one, each as host:port",
         ));
     }
-    let admitted = Admitted { name: region.clone(), entrances: nodes.iter().cloned().collect() };
+    let admitted = Admitted { name: region.clone(), entrances: nodes.iter().cloned().collect(), is_witness: *witness };
     Ok(ControlCommand::Admit { region: RegionId(*number), admitted })
 }
 
 pub async fn retire(node: Node, Body(RegionName { region }): Body<RegionName>) -> Answer<RegionChange> {
     let (control, state) = world(&node)?;
+    if let Some(witness) = state.witnesses.iter().find(|witness| witness.name == region) {
+        if witness.voter.is_some() {
+            // The remaining region needs its vote.
+            if state.members().any(|region| region.away) {
+                let error = format!("cannot retire {region} while a region is down");
+                return Err(HttpError::new(StatusCode::CONFLICT, &error, "bring that region back, or forget it first"));
+            }
+            tracing::info!(target: "audit", region, "retiring witness");
+            let _done = propose(control, &state, ControlCommand::RetireWitness { region: witness.id }).await?;
+        }
+        return Ok(witness_retirement(&state, witness));
+    }
     let region = named(&state, &region)?;
     let left = sessions_to_move(&node, &state, region).await?;
     if let Some(command) = state.plan_retirement(region, left == 0, node.backend.now_ms()) {
@@ -79,6 +119,9 @@ pub async fn retire(node: Node, Body(RegionName { region }): Body<RegionName>) -
 
 pub async fn plan_retirement(node: Node, Body(RegionName { region }): Body<RegionName>) -> Answer<RegionChange> {
     let (_, state) = world(&node)?;
+    if let Some(witness) = state.witnesses.iter().find(|witness| witness.name == region) {
+        return Ok(witness_retirement(&state, witness));
+    }
     let region = named(&state, &region)?;
     Ok(retirement(&state, region, sessions_to_move(&node, &state, region).await?))
 }

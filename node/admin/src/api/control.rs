@@ -53,8 +53,21 @@ pub struct Regions {
     /// Regions that were added, but have not connected yet.
     #[serde(default)]
     pub admitted: Vec<super::AddRegion>,
+    /// The third site of two regions, which only votes.
+    #[serde(default)]
+    pub witness: Option<WitnessStatus>,
     /// All regions, ordered by id.
     pub regions: Vec<RegionStatus>,
+}
+
+/// A witness. The voters of the control group show whether it is reachable.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct WitnessStatus {
+    /// Its name.
+    pub region: String,
+    /// Regions that may lack logouts, and so would not take over automatically.
+    pub behind: Vec<String>,
 }
 
 /// The cross-region Raft group.
@@ -101,7 +114,7 @@ fn mode_name(mode: FailoverMode) -> &'static str {
 }
 
 pub(super) fn name_of(state: &ControlState, region: RegionId) -> String {
-    state.regions.get(&region).map_or_else(|| region.0.to_string(), |region| region.name.clone())
+    state.name_of(region).map_or_else(|| region.0.to_string(), String::clone)
 }
 
 impl Regions {
@@ -130,9 +143,19 @@ impl Regions {
                 region: admitted.name.clone(),
                 number: id.0,
                 nodes: admitted.entrances.iter().cloned().collect(),
+                witness: admitted.is_witness,
             })),
+            witness: state.witness().map(|witness| WitnessStatus {
+                region: witness.name.clone(),
+                behind: state.members().filter(|it| state.is_behind(it.id)).map(|it| it.name.clone()).collect(),
+            }),
             regions: alone.into_iter().chain(regions).collect(),
         }
+    }
+
+    /// How many regions and witnesses take part in decisions.
+    pub fn sites(&self) -> usize {
+        self.regions.iter().filter(|region| region.phase != "forgotten").count() + usize::from(self.witness.is_some())
     }
 
     /// Fills in which of the regions that are away were away for too long to return with their data at `now`.

@@ -37,7 +37,7 @@ pub use cluster::{
     Transfer,
 };
 pub use conflict::{Conflict, Conflicts, ListConflicts, Side};
-pub use control::{ControlGroup, Regions, Voter};
+pub use control::{ControlGroup, Regions, Voter, WitnessStatus};
 pub use erasure::{EraseUser, Erasure, ErasureState};
 pub use failover::{FailBack, FailBackCondition, FailOver, FailOverPlan, HandedOver, LossPolicy, RegionName};
 pub use home_choice::{Candidate, Degrees, GeoDatabase, Route, RouteOf};

@@ -13,6 +13,9 @@ pub struct AddRegion {
     pub number: u16,
     /// Peer addresses of some of its nodes, each as `host:port`.
     pub nodes: Vec<String>,
+    /// Whether it is a witness, which only votes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub witness: bool,
 }
 
 /// The steps of adding or retiring a region.

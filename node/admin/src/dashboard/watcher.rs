@@ -227,8 +227,7 @@ impl Watcher {
     pub(super) fn finalized_upgrade(&self) -> Option<Upgrade> {
         let known = self.known.lock();
         let Picture { upgrade, world, .. } = &known.picture;
-        let regions =
-            world.iter().flat_map(|world| &world.regions).filter(|region| region.phase != "forgotten").count();
+        let regions = world.iter().map(|world| world.sites()).sum::<usize>();
         upgrade.clone().filter(|upgrade| upgrade.finalized && upgrade.regions.len() == regions)
     }
 

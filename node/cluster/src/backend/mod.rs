@@ -201,7 +201,7 @@ impl Unavailable {
 
 /// A region's name, or its number if `world` does not know it.
 pub(crate) fn region_name(region: RegionId, world: Option<&ControlState>) -> String {
-    world.and_then(|world| world.regions.get(&region)).map_or_else(|| region.0.to_string(), |known| known.name.clone())
+    world.and_then(|world| world.name_of(region)).map_or_else(|| region.0.to_string(), String::clone)
 }
 
 /// Errors from nodes of earlier builds have no name.

@@ -127,7 +127,8 @@ impl CachedState {
     /// Publishes the latest state to [`Self::watch`] if this region is in it.
     pub fn publish(&self, mark: Option<u128>) {
         let Some(state) = self.latest() else { return };
-        let joined = state.regions.get(&self.here).is_some_and(|region| Some(region.mark) == mark);
+        let joined = state.regions.get(&self.here).is_some_and(|region| Some(region.mark) == mark)
+            || state.witnesses.iter().any(|witness| Some(witness.mark) == mark);
         self.told.send_if_modified(|told| {
             let changes = joined && told.as_ref().is_none_or(|told| told.version < state.version);
             if changes {

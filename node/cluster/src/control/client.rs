@@ -147,7 +147,7 @@ impl ControlMember {
     fn ahead(&self) -> Vec<NodeId> {
         let directory = &self.directory;
         let known = self.known.version();
-        let mut ahead = directory.others();
+        let mut ahead = directory.sites();
         ahead.retain(|region| directory.location(*region).is_some_and(|told| told.control > known));
         ahead.sort_by_key(|region| Reverse(directory.health.last_answer(*region)));
         let nodes = |region| directory.voter(region).into_iter().chain(directory.nodes_for(region, Slot::default()));

@@ -68,7 +68,7 @@ impl Controller for LatencyProbe {
 
     async fn step(&mut self) -> StepResult {
         let member = &self.member;
-        let mut met = member.directory.others();
+        let mut met = member.directory.sites();
         met.retain(|region| member.directory.location(*region).is_some());
         let measured_ms = join_all(met.iter().map(|region| member.measure(*region))).await;
         // Raft's heartbeats time out at such a distance, so the group is of no use until the median has followed.

@@ -81,8 +81,8 @@ impl ControlMember {
     /// partitions look like outages of the others.
     pub(super) fn can_vouch_for(&self, state: &ControlState, region: RegionId, span_ms: u64) -> bool {
         let (liveness, now_ms) = (self.liveness.lock(), self.now_ms());
-        let steady = state.members().filter(|member| liveness.healthy_for_ms(member.id, now_ms) >= Some(span_ms));
-        region != self.here || 2 * steady.count() > state.members().count()
+        let steady = state.sites().filter(|site| liveness.healthy_for_ms(*site, now_ms) >= Some(span_ms));
+        region != self.here || 2 * steady.count() > state.sites().count()
     }
 
     /// Waits until a region that is ready for a failback has the recent writes of its acting primaries.
@@ -109,7 +109,7 @@ impl ControlMember {
         Err(if is_heard { NotAgreed::Lagging } else { NotAgreed::Unreachable })
     }
 
-    async fn shard_reports(&self, region: RegionId) -> Result<BTreeMap<ShardId, ShardReport>, Undone> {
+    pub(super) async fn shard_reports(&self, region: RegionId) -> Result<BTreeMap<ShardId, ShardReport>, Undone> {
         if region == self.here {
             return Ok(self.store.shard_reports().await?);
         }

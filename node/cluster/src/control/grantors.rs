@@ -92,7 +92,7 @@ impl GrantorChange {
     /// Whether all regions that are up write a format with grantors. The others could not fetch the cluster metadata any more.
     async fn is_upgraded(&self, state: &ControlState) -> bool {
         let member = &self.0;
-        let Ok(client) = member.host.region_client() else { return false };
+        let Ok(client) = member.host.region_client() else { return member.host.options.is_witness };
         if state.world == 0 || member.format() < GRANTORS_SINCE {
             return false;
         }

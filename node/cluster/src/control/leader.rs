@@ -308,7 +308,7 @@ impl ControlMember {
                 self.directory.health.last_answer(*region).map(|at| now_ms.saturating_sub(millis(at.elapsed())));
             voted.max(answered).max(asked_ms.get(region).copied())
         };
-        state.regions.keys().filter_map(|region| Some((*region, heard(region)?))).collect()
+        state.names().filter_map(|(region, _)| Some((region, heard(&region)?))).collect()
     }
 
     /// The status of the group, as its leader sees it.
@@ -331,10 +331,16 @@ fn candidates(state: &ControlState, voters: &BTreeSet<NodeId>) -> BTreeMap<Regio
         let nominees = region.control_nodes().map(|node| RemoteRoster::number(region.id, node));
         regions.entry(region.id).or_default().nominees.extend(nominees);
     }
+    for witness in &state.witnesses {
+        let nominee = witness.voter.map(|node| RemoteRoster::number(witness.id, node));
+        regions.entry(witness.id).or_default().nominees.extend(nominee);
+    }
     for (id, voter) in voters.iter().filter_map(|voter| Some((RemoteRoster::region_of(*voter)?, *voter))) {
         let region = regions.entry(id).or_default();
         region.voters.insert(voter);
-        if state.regions.get(&id).is_none_or(|known: &Region| known.voter.is_none() && !known.is_forgotten()) {
+        if !state.is_witness(id)
+            && state.regions.get(&id).is_none_or(|known: &Region| known.voter.is_none() && !known.is_forgotten())
+        {
             region.nominees.insert(voter);
         }
     }

@@ -79,6 +79,12 @@ impl ControlMember {
         poll.result().cloned()
     }
 
+    /// Has the grantors refuse requests by metadata from before the last handover in `state`. Returns when such leases have ended.
+    pub(super) async fn end_of_older_leases_ms(self: &Arc<Self>, state: &ControlState) -> Option<u64> {
+        self.poll(Poll::of_current(&state.grantors, self.sealed_ms(state)?)?, state.version).await?;
+        Some(self.now_ms() + state.longest_lease_ms())
+    }
+
     /// When this node first saw that no lease is granted under earlier terms than those of `state`; `None` if some may be.
     pub(super) fn sealed_ms(&self, state: &ControlState) -> Option<u64> {
         let since = state.grantors.unsealed.is_empty().then_some(state.grantors.since)?;

@@ -29,6 +29,7 @@ pub(crate) mod surveys;
 mod tests;
 pub(crate) mod undone;
 pub(crate) mod voter;
+pub(crate) mod witness;
 
 pub use crate::rpc::messages::control::Figures;
 pub use cached_state::recall as read_cached_state;
@@ -151,6 +152,7 @@ impl Control {
         controllers.spawn(GrantorChange(member.clone()));
         controllers.spawn(LeaderEviction(member.clone()));
         controllers.spawn(AutomaticFailback(member.clone()));
+        controllers.spawn(witness::SyncCheck { member: member.clone(), awaited: None });
         controllers.spawn(LatencyProbe { member: member.clone() });
     }
 

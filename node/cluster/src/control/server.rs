@@ -91,7 +91,11 @@ impl ControlMember {
 
     /// Why a change cannot work between regions that are so far apart.
     fn refusal_by_distance(&self, command: &ControlCommand) -> Option<ControlRefusal> {
-        let ControlCommand::SetFailover { mode: FailoverMode::Automatic, lease_ms } = *command else { return None };
+        let lease_ms = match command {
+            ControlCommand::SetFailover { mode: FailoverMode::Automatic, lease_ms } => *lease_ms,
+            ControlCommand::Admit { admitted, .. } if admitted.is_witness => self.known.latest()?.failover.lease_ms,
+            _ => return None,
+        };
         let round_trip_ms = self.distances.lock().longest_ms()?;
         (lease_ms < shortest_ms(round_trip_ms))
             .then_some(ControlRefusal::LeaseBelowDistance { lease_ms, round_trip_ms })

@@ -149,8 +149,10 @@ impl ControlMember {
         if let Some(region) = forgotten {
             self.complain(&ControlRefusal::Forgotten(region.id));
         }
-        let speaks = delegate.voter == self.host.identity().2 && forgotten.is_none();
-        let is_nominated = self.nominees().is_some_and(|nominees| nominees.contains(&self.host.identity().2));
+        let is_witness = self.host.options.is_witness;
+        let speaks = delegate.voter == self.host.identity().2 && forgotten.is_none() && !is_witness;
+        let is_nominated = self.nominees().is_some_and(|nominees| nominees.contains(&self.host.identity().2))
+            || is_witness && self.introduce_witness(&region, delegate).await;
         let (founding, timing) = (self.founding(), self.wanted_timing());
         if let Some(group) = self.group()
             && let Some(why) = self.check_replica(&group, founding, timing)
@@ -308,6 +310,11 @@ impl ControlMember {
                 ControlCommand::Join { region: self.here, mark: delegate.mark, name, entrances, place, voter }
             }
         };
+        self.register(command).await;
+    }
+
+    /// Proposes what this site says of itself.
+    pub(super) async fn register(self: &Arc<Self>, command: ControlCommand) {
         match self.propose(command).await {
             Ok(_) => *self.complaint.lock() = None,
             Err(NotAgreed::Refused(refusal)) => self.complain(&refusal),
@@ -317,7 +324,7 @@ impl ControlMember {
     }
 
     /// Shows operators why the world does not take this region in.
-    fn complain(&self, refusal: &ControlRefusal) {
+    pub(super) fn complain(&self, refusal: &ControlRefusal) {
         let refusal = Some(refusal.explain(&self.known.latest().unwrap_or_default()));
         let mut complaint = self.complaint.lock();
         if *complaint != refusal {

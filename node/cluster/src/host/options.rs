@@ -53,6 +53,8 @@ pub struct NodeOptions {
     /// Whether there are other regions. If so, the node answers no client until it has a `SessionRouter` that reaches
     /// them, because a session that is missing here may exist there.
     pub has_neighbours: bool,
+    /// Whether this node is a [witness](sojourn_core::control::Witness). It never gets a router, and so accepts no session.
+    pub is_witness: bool,
     /// Whether other regions may follow the shards, which keep their latest changes for them.
     pub is_followed: bool,
     /// This node's number.

@@ -77,7 +77,7 @@ impl Discovery {
     /// Has one node of each third region ask. Returns whether one of them got a valid answer.
     async fn ask_others(&self, region: RegionId, turn: usize) -> bool {
         let directory = &self.directory;
-        let others = directory.others().into_iter().filter(|other| *other != region);
+        let others = directory.sites().into_iter().filter(|other| *other != region);
         let nodes = others.map(|other| directory.nodes_for(other, Slot::default()));
         let nodes = nodes.filter_map(|nodes| nodes.get(turn % nodes.len().max(1)).copied());
         let ask = |node| self.peers.call(remote::LOCATION, node, &region, ASK_OTHERS_TIMEOUT);
@@ -172,7 +172,7 @@ impl Controller for RelayedDiscovery {
         }
         let is_overdue = self.due.lock().elapsed() >= OVERDUE;
         if is_overdue
-            && self.discovery.directory.others().contains(&self.region)
+            && self.discovery.directory.sites().contains(&self.region)
             && !self.discovery.ask_others(self.region, self.attempt).await
         {
             self.attempt += 1;

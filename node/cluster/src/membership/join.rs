@@ -145,7 +145,7 @@ impl Membership {
 
     pub(super) fn whereabouts(&self, region: &RegionState) -> RegionLocation {
         let nodes = region.members.iter().map(|(id, member)| (*id, member.addresses.peers.clone())).collect();
-        let slots = region.slots.ranges().into_iter();
+        let slots = region.slots.ranges().into_iter().filter(|_| !self.host.options.is_witness);
         let slots = slots.filter_map(|(first, last, shard)| Some(((Slot::new(first)?, Slot::new(last)?), shard)));
         let shards = region.placement.keys().copied().filter_map(shard_of);
         let leaders = shards.filter_map(|shard| Some((shard, self.route.leader(shard)?))).collect();

@@ -11,7 +11,7 @@ use crate::{
 };
 use futures::future::join_all;
 use sojourn_consensus::{peers::CallError, raft::encode_change, shard::WriteError};
-use sojourn_core::{NodeId, region::RegionCommand};
+use sojourn_core::{NodeId, RegionId, region::RegionCommand};
 use sojourn_proto::wire::FORMAT_VERSION;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -29,8 +29,8 @@ impl Metadata {
     pub async fn formats(&self) -> Vec<Result<RegionFormats, Unavailable>> {
         let mut all = vec![Ok(self.own_formats().await)];
         match self.host.router() {
-            Ok(Some(router)) => {
-                let others = router.regions.regions();
+            Ok(Some(_)) => {
+                let others = self.other_sites();
                 let ask = |region| async move { self.host.region_client()?.call(remote::FORMATS, region, ()).await?.0 };
                 all.extend(join_all(others.into_iter().map(ask)).await);
             }
@@ -54,10 +54,16 @@ impl Metadata {
             }
         }
         self.adopt_format(version).await?;
-        for region in self.host.other_regions() {
+        for region in self.other_sites() {
             self.host.region_client()?.call(remote::ADOPT_FORMAT, region, version).await?.0?;
         }
         Ok(())
+    }
+
+    /// A witness has to read the control group's log, too.
+    fn other_sites(&self) -> Vec<RegionId> {
+        let witness = self.host.world().and_then(|world| Some(world.witness()?.id));
+        self.host.other_regions().into_iter().chain(witness).collect()
     }
 
     /// The formats of this region.

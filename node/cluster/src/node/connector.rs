@@ -4,7 +4,7 @@ use super::{RegionNode, server::RemoteServer};
 use crate::{
     admin::restore,
     cleanup::{residency::ResidencyEnforcement, tombstones::TombstoneCollector, user_erasure, user_index},
-    control::{Control, ControlOptions, namespaces::NamespaceSync},
+    control::{Control, ControlOptions, namespaces::NamespaceSync, witness::WitnessHeartbeat},
     failover::{self, driver::Driver, self_check::HealthReport},
     geo::home_choice::Region,
     membership::discovery::Discovery,
@@ -127,6 +127,9 @@ impl WorldConnector {
             let followers = Arc::new(Followers::default());
             let discovery =
                 Discovery { host: host.clone(), directory: directory.clone(), enquiry, peers: peers.clone() };
+            if host.options.is_witness {
+                return self.join_as_witness(&node, world, discovery, control).await;
+            }
             let collector = TombstoneCollector {
                 host: host.clone(),
                 store: store.clone(),
@@ -181,6 +184,21 @@ impl WorldConnector {
                 streams: Default::default(),
             });
         })
+    }
+
+    /// A witness neither makes nor answers a call that concerns sessions.
+    async fn join_as_witness(&self, node: &RegionNode, world: u128, discovery: Discovery, control: Control) {
+        let mut handlers = Handlers::new(node.host.written().clone());
+        node.metadata.serve_remote(&mut handlers);
+        node.membership.serve_remote(&mut handlers);
+        discovery.directory.serve_remote(&mut handlers);
+        discovery.serve_remote(&mut handlers);
+        RemoteServer::start(node, &self.rpc, handlers, &control);
+        control.recall(world).await;
+        control.start(&node.metadata);
+        let controllers = node.controllers.group();
+        controllers.spawn(WitnessHeartbeat::new(control));
+        discovery.start(&controllers);
     }
 
     fn handlers(&self, node: &RegionNode, control: Control) -> Handlers {

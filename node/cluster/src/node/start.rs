@@ -179,6 +179,9 @@ impl RegionNode {
         }
         until_handover.spawn(ReplicaPlacement { replicas, region: host.system.machine().watch() });
         until_handover.spawn(Members::new(host.clone(), metadata.clone(), reporter.clone()));
+        if host.options.is_witness {
+            return;
+        }
         let drain = RegionDrain { host: host.clone(), propose: store.propose.clone() };
         until_shutdown.spawn(Expiry { host: host.clone(), drain });
         until_shutdown.spawn(RenameRecovery::new(self.pipeline()));
@@ -199,6 +202,9 @@ impl RegionNode {
 
     /// Starts the controllers that need encryption keys. Called once, after the key ring is loaded.
     pub fn start_codec_tasks(&self) {
+        if self.host.options.is_witness {
+            return;
+        }
         let controllers = self.controllers.group();
         controllers.spawn(KeyRotation { codec: self.codec.clone() });
         controllers.spawn(Reencryption::new(self.codec.clone()));

@@ -248,7 +248,7 @@ impl SessionRouter {
             && self.world.borrow().as_ref().is_none_or(|world| {
                 let others = world.members().filter(|other| other.id != self.here);
                 let silent = others.filter(|other| copies.has_lost(other.id, slot)).count();
-                !world.is_leased(self.here) || 2 * silent < world.members().count()
+                !world.is_leased(self.here) || self.is_majority(world, world.members().count() - silent)
             })
     }
 

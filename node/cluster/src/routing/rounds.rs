@@ -138,7 +138,7 @@ impl SessionRouter {
 
     fn may_leave_out(&self, held: &Shard, key: &Key, round: &Round, region: RegionId) -> bool {
         let Some(world) = self.world.borrow().clone() else { return false };
-        let has_majority = 2 * (round.answered().len() + 1) > world.members().count();
+        let has_majority = self.is_majority(&world, round.answered().len() + 1);
         // A region that replicates is alive, and may only be waiting for a third one.
         let is_silent =
             || held.updated_staleness().is_some_and(|copies| copies.is_silent(region, key.slot(), SILENT_AFTER));
@@ -167,6 +167,12 @@ impl SessionRouter {
         }
         let has_majority = has_majority && world.is_leased(self.here);
         has_majority && is_silent() && !round.has_seen && !is_partial(held, key) && self.may_miss(key, region)
+    }
+
+    /// Whether so many regions are a majority, together with the witness if it answers.
+    pub(super) fn is_majority(&self, world: &sojourn_core::control::ControlState, regions: usize) -> bool {
+        let has_witness = world.witness().is_some_and(|witness| self.is_up(witness.id));
+        2 * (regions + usize::from(has_witness)) > world.sites().count()
     }
 
     pub(super) fn is_up(&self, region: RegionId) -> bool {

@@ -93,9 +93,16 @@ impl RegionDirectory {
     pub fn others(&self) -> Vec<RegionId> {
         let mut others = self.contacts();
         if let Some(world) = self.control_state() {
+            others.retain(|id| !world.is_witness(*id));
             others.retain(|id| world.regions.get(id).map_or(self.configured.contains_key(id), |it| !it.is_forgotten()));
         }
         others
+    }
+
+    /// The other regions and the witness.
+    pub(crate) fn sites(&self) -> Vec<RegionId> {
+        let witness = self.control_state().and_then(|world| Some(world.witness()?.id));
+        self.others().into_iter().chain(witness.filter(|id| *id != self.own.id)).collect()
     }
 
     /// All regions that may connect to this node.
@@ -214,6 +221,11 @@ impl RegionDirectory {
                 told.region.0.0, told.region.1, region.0, neighbour.name
             ));
         }
+        if told.slots.is_empty() && self.others().contains(&region) {
+            return Err(
+                "it is a witness: remove it from `world.regions`, and run `sojourn region add --witness`".into()
+            );
+        }
         let differs = |(id, name): &(&NamespaceId, &String)| {
             ours.namespaces.get(*id).is_some_and(|namespace| namespace.name != **name)
         };
@@ -257,8 +269,9 @@ impl RegionDirectory {
         let known = self.known.lock();
         let joined = world.regions.values().map(|region| (region.id, &region.name, &region.entrances));
         let admitted = world.admitted.iter().map(|(id, region)| (*id, &region.name, &region.entrances));
+        let witnesses = world.witnesses.iter().map(|witness| (witness.id, &witness.name, &witness.entrances));
         let mut neighbours = self.configured.clone();
-        for (id, name, entrances) in joined.chain(admitted).filter(|(id, ..)| *id != self.own.id) {
+        for (id, name, entrances) in joined.chain(admitted).chain(witnesses).filter(|(id, ..)| *id != self.own.id) {
             neighbours
                 .entry(id)
                 .or_insert_with(|| Neighbour { name: name.clone(), entrances: entrances.iter().cloned().collect() });
@@ -311,7 +324,8 @@ fn regions(
         world.is_none_or(|world| !world.admitted.contains_key(id))
             && agreed.is_none_or(|region| region.phase == Phase::Serving && !region.draining)
     };
-    let others = neighbours.iter().map(|(id, Neighbour { name, .. })| {
+    let others = neighbours.iter().filter(|(id, _)| world.is_none_or(|world| !world.is_witness(**id)));
+    let others = others.map(|(id, Neighbour { name, .. })| {
         let met = known.get(id);
         let coordinates = met.and_then(|met| met.coordinates);
         Region { id: *id, name: name.clone(), coordinates, open: met.is_some() && is_open(id) }

@@ -318,6 +318,7 @@ pub(crate) fn options_of(identity: &NodeIdentity, founders: Vec<Member>, shards:
         region_name: identity.region_name.clone(),
         coordinates: None,
         has_neighbours: false,
+        is_witness: false,
         is_followed: true,
         node: identity.node,
         disk: identity.disk,

@@ -203,6 +203,29 @@ pub enum ControlCommand {
         /// The proposer's wall clock.
         at: Stamp,
     },
+    /// `Join` and `Amend` for a [`super::Witness`]. Failover becomes automatic when it joins.
+    JoinWitness {
+        /// The number with which it was admitted.
+        region: RegionId,
+        /// See [`super::Witness::mark`].
+        mark: u128,
+        /// Its name.
+        name: String,
+        /// Its peer address.
+        entrances: BTreeSet<String>,
+        /// Its node.
+        voter: NodeId,
+    },
+    /// Takes a witness's vote away, whether it runs or not.
+    RetireWitness {
+        /// Its number.
+        region: RegionId,
+    },
+    /// Records that each of a witness's regions has all logouts that did not wait for it.
+    ConfirmSync {
+        /// See [`ControlState::awaited_sync`].
+        since: u64,
+    },
     /// Sets how many tombstones a region keeps for one that is away.
     KeepTombstones {
         /// See [`super::FailoverPolicy::tombstones_max`].
@@ -493,6 +516,9 @@ pub enum ControlRefusal {
     /// Something that concerns areas.
     #[error(transparent)]
     Area(#[from] AreaRefusal),
+    /// Something that concerns a witness.
+    #[error(transparent)]
+    Witness(#[from] super::WitnessRefusal),
 }
 
 impl ControlRefusal {
@@ -510,9 +536,8 @@ impl ControlRefusal {
         else {
             return self.to_string();
         };
-        let Some(region) = state.regions.get(id) else { return self.to_string() };
-        let name_after =
-            |text: String, word| text.replace(&format!("{word} {}", id.0), &format!("{word} {}", region.name));
+        let Some(name) = state.name_of(*id) else { return self.to_string() };
+        let name_after = |text: String, word| text.replace(&format!("{word} {}", id.0), &format!("{word} {name}"));
         ["region", "failover", "retire"].into_iter().fold(self.to_string(), name_after)
     }
 }

@@ -53,7 +53,7 @@ impl ControlState {
         let tracks_failures = (self.has_grantors() || self.failover.automatic_failback) && !region.is_forgotten();
         // A region can fail during its failback, and an operator can turn an automatic failover into a lasting one.
         let is_news = tracks_failures && if cause == Cause::Lost { !region.away } else { region.failures.is_automatic };
-        if cause == Cause::Failback || (cause == Cause::Lost && !self.is_automatic(lost)) {
+        if cause == Cause::Failback || (cause == Cause::Lost && !self.may_fence(lost)) {
             return Err(ControlRefusal::NotAutomatic(lost));
         }
         let blows: Vec<(RegionId, FenceEffect)> =
@@ -80,6 +80,7 @@ impl ControlState {
             }
         }
         self.region_mut(lost)?.away = true;
+        self.note_behind(lost, cause);
         Ok(())
     }
 
@@ -182,7 +183,7 @@ impl ControlState {
         let region = self.region(home)?;
         let Phase::Gathering(handover) = &region.phase else { return Err(ControlRefusal::Phase(home)) };
         let (answered, regions) = (handover.reports.len() as u64, self.members().count() as u64);
-        if handover.cause == Cause::Lost && 2 * answered <= regions {
+        if !self.has_enough_reports(handover) {
             return Err(ControlRefusal::NoQuorum { answered, regions });
         }
         let named = successors.regions();
@@ -192,7 +193,7 @@ impl ControlState {
             } else {
                 self.region(*heir)?.phase == Phase::Serving && self.may_succeed(home, *heir)
             };
-            if !able || !handover.reports.contains_key(heir) {
+            if !able || !handover.reports.contains_key(heir) || !self.will_have_logouts(*heir, handover) {
                 return Err(ControlRefusal::NotAble(*heir));
             }
         }

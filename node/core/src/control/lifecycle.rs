@@ -14,6 +14,8 @@ pub struct Admitted {
     pub name: String,
     /// The peer addresses of some of its nodes.
     pub entrances: BTreeSet<String>,
+    /// Whether it joins as a [`super::Witness`].
+    pub is_witness: bool,
 }
 
 /// Why a region cannot be retired.
@@ -35,10 +37,13 @@ pub enum NotRetirable {
 impl ControlState {
     /// Admits a region. Until it has joined, that replaces an earlier admission with its number or name.
     pub(super) fn admit(&mut self, id: RegionId, admitted: Admitted) -> Result<(), ControlRefusal> {
-        if self.regions.get(&id).is_some_and(|known| known.name == admitted.name) {
-            return self.refuse_forgotten(id);
+        if self.name_of(id) == Some(&admitted.name) && self.is_witness(id) == admitted.is_witness {
+            return if self.sites().any(|site| site == id) { Ok(()) } else { Err(ControlRefusal::Forgotten(id)) };
         }
         self.check_newcomer(id, &admitted.name)?;
+        if admitted.is_witness {
+            self.check_two_regions()?;
+        }
         self.admitted.retain(|_, other| other.name != admitted.name);
         self.admitted.insert(id, admitted);
         Ok(())
@@ -46,7 +51,7 @@ impl ControlState {
 
     /// Undoes an admission, unless the region has joined meanwhile.
     pub(super) fn withdraw_admission(&mut self, id: RegionId) -> Result<(), ControlRefusal> {
-        if self.regions.contains_key(&id) {
+        if self.name_of(id).is_some() {
             return Err(ControlRefusal::NotGone(id));
         }
         self.admitted.remove(&id);

@@ -29,6 +29,7 @@ mod successors;
 #[cfg(test)]
 mod tests;
 mod voters;
+mod witness;
 
 pub use areas::{AreaRefusal, Compliance, Stage};
 pub use command::{ControlCommand, ControlOutcome, ControlRefusal, Step};
@@ -44,6 +45,7 @@ pub use region::{Cause, FeedPosition, Gap, Handover, Phase, Region, Report};
 pub use sample_world::sample_world;
 pub use successors::Successors;
 pub use voters::{Candidates, NOMINEES_MAX, choose_nominees, plan_membership};
+pub use witness::{Witness, WitnessRefusal};
 
 use crate::{
     access::{self, Users},
@@ -176,6 +178,8 @@ pub struct ControlState {
     pub rehomes_by_default: bool,
     /// The recent failovers, oldest first.
     pub incidents: Vec<Incident>,
+    /// All witnesses that have ever joined. Only the last one may still vote.
+    pub witnesses: Vec<Witness>,
 }
 
 /// The region that orders writes, and its epoch.
@@ -221,6 +225,7 @@ impl Default for ControlState {
             admitted: BTreeMap::new(),
             rehomes_by_default: false,
             incidents: Vec::new(),
+            witnesses: Vec::new(),
         }
     }
 }
@@ -277,6 +282,12 @@ impl ControlState {
             ControlCommand::Admit { region, admitted } => self.admit(region, admitted)?,
             ControlCommand::WithdrawAdmission { region } => self.withdraw_admission(region)?,
             ControlCommand::Retire { region, at } => self.retire(region, at)?,
+            ControlCommand::JoinWitness { region: id, mark, name, entrances, voter } => {
+                let (voter, behind) = (Some(voter), BTreeSet::new());
+                self.join_witness(Witness { id, name, mark, entrances, voter, behind, behind_since: 0 })?;
+            }
+            ControlCommand::RetireWitness { region } => self.retire_witness(region)?,
+            ControlCommand::ConfirmSync { since } => self.confirm_sync(since)?,
             ControlCommand::KeepTombstones { count_max } => self.failover.tombstones_max = Some(count_max),
             ControlCommand::SetFailback { is_automatic } => self.failover.automatic_failback = is_automatic,
             ControlCommand::PutUser { name, over, user } => access::put_user(&mut self.users, name, over, *user)?,
@@ -341,8 +352,19 @@ impl ControlState {
     /// only, and fewer than half of the regions would be away.
     pub fn is_automatic(&self, region: RegionId) -> bool {
         let away = self.members().filter(|other| other.id != region && other.away).count();
-        let members = self.members().count();
-        members >= AUTOMATIC_REGIONS_MIN && self.is_leased(region) && 2 * (away + 1) < members
+        let sites = self.sites().count();
+        sites >= AUTOMATIC_REGIONS_MIN && self.is_leased(region) && 2 * (away + 1) < sites
+    }
+
+    /// The numbers and names of all regions and witnesses that have ever joined.
+    pub fn names(&self) -> impl Iterator<Item = (RegionId, &String)> {
+        let regions = self.regions.values().map(|region| (region.id, &region.name));
+        regions.chain(self.witnesses.iter().map(|witness| (witness.id, &witness.name)))
+    }
+
+    /// The name of a region or witness.
+    pub fn name_of(&self, id: RegionId) -> Option<&String> {
+        self.names().find(|(known, _)| *known == id).map(|(_, name)| name)
     }
 
     fn region(&self, id: RegionId) -> Result<&Region, ControlRefusal> {

@@ -1,6 +1,8 @@
 //! Founding, joining, and settings of regions: addresses, leases, routes.
 
-use super::{ControlOutcome, ControlRefusal, ControlState, FailoverMode, FailoverPolicy, Region, Routing};
+use super::{
+    ControlOutcome, ControlRefusal, ControlState, FailoverMode, FailoverPolicy, Region, Routing, WitnessRefusal,
+};
 use crate::{
     ids::{NodeId, RegionId},
     lease::{LEASE_MS_MAX, LEASE_MS_MIN},
@@ -48,6 +50,9 @@ impl ControlState {
             return Ok(ControlOutcome::Region(known.id));
         }
         self.check_newcomer(id, &name)?;
+        if self.is_witness(id) {
+            return Err(WitnessRefusal::WrongRole(name).into());
+        }
         let (epoch, lease_ms_max) = (self.draw()?, self.failover.granted_ms());
         let region = Region { id, name, mark, entrances, place, voter, epoch, lease_ms_max, ..Region::default() };
         self.admitted.retain(|other, admitted| *other != id && admitted.name != region.name);
@@ -56,17 +61,17 @@ impl ControlState {
     }
 
     pub(super) fn check_newcomer(&self, id: RegionId, name: &str) -> Result<(), ControlRefusal> {
-        if let Some(known) = self.regions.get(&id) {
-            return Err(ControlRefusal::RegionNumberTaken { region: id, name: known.name.clone() });
+        if let Some(known) = self.name_of(id) {
+            return Err(ControlRefusal::RegionNumberTaken { region: id, name: known.clone() });
         }
         let letters = name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-');
         if name.is_empty() || name.len() > NAME_BYTES_MAX || !letters {
             return Err(ControlRefusal::BadRegionName(name.to_owned()));
         }
-        if self.regions.values().any(|region| region.name == name) {
+        if self.names().any(|(_, known)| known == name) {
             return Err(ControlRefusal::RegionNameTaken(name.to_owned()));
         }
-        Ok(())
+        self.witness().map_or(Ok(()), |witness| Err(WitnessRefusal::Exists(witness.name.clone()).into()))
     }
 
     pub(super) fn amend(
@@ -99,6 +104,7 @@ impl ControlState {
         if changed > 0 && mode == FailoverMode::Operator {
             // The way out if most former grantors are gone for good. No lease counts until its region adopts leases again.
             self.grantors.unsealed.clear();
+            self.note_all_behind();
         }
         if self.has_grantors() && (changed > 0 || lease_ms != self.failover.lease_ms) {
             self.change_lease_terms();

@@ -33,6 +33,9 @@ pub struct AddArgs {
     /// Its `region.id`; not needed for na, eu and apac
     #[arg(long)]
     id: Option<u16>,
+    /// Add a witness, which only votes, and make the failover of two regions automatic
+    #[arg(long)]
+    witness: bool,
     #[command(flatten)]
     plan: PlanArgs,
     #[command(flatten)]
@@ -57,7 +60,7 @@ pub struct RetireArgs {
 /// # Errors
 /// What went wrong, and what to do about it.
 pub async fn add(client: &Client, args: AddArgs) -> anyhow::Result<()> {
-    let AddArgs { name, addresses, id, plan, consent, follow } = args;
+    let AddArgs { name, addresses, id, witness, plan, consent, follow } = args;
     let usual = crate::config::USUAL_REGIONS.iter().zip(0..).find(|(usual, _)| **usual == name).map(|(_, id)| id);
     let number = id
         .or(usual)
@@ -67,6 +70,7 @@ pub async fn add(client: &Client, args: AddArgs) -> anyhow::Result<()> {
     let new = AddRegion {
         region: name.clone(),
         number,
+        witness,
         nodes: parsed.into_values().flat_map(|region| region.entrances).collect(),
     };
     let planned = client.call(operations::plan_region_addition(&new)).await?;

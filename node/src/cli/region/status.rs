@@ -4,7 +4,7 @@ use super::{Client, drain, operations};
 use crate::cli::doctor::problems;
 use crate::cli::output::{or_dash, phase_label, table};
 use serde::Serialize;
-use sojourn_admin::api::{Acts, AddRegion, Cut, Orphans, RegionStatus, Regions, Stage, Stray, Voter};
+use sojourn_admin::api::{Acts, AddRegion, Cut, Orphans, RegionStatus, Regions, Stage, Stray, Voter, WitnessStatus};
 use sojourn_gateway::{
     health::Finding,
     notation::{about, show_duration},
@@ -54,17 +54,24 @@ pub fn regions(status: &Regions) -> String {
         .map(|region| details(region) + &residency(status, region))
         .chain(contradictions)
         .chain(status.admitted.iter().map(admission))
+        .chain(status.witness.iter().map(|it| witness(status, it)))
         .collect();
     let details = details + &conflicts(status.conflicts);
     let details = if details.is_empty() { details } else { format!("\n{details}") };
     format!("{}\n{}{details}", headline(status), table(&columns, rows))
 }
 
-fn admission(AddRegion { region, number, nodes }: &AddRegion) -> String {
+fn admission(AddRegion { region, number, nodes, .. }: &AddRegion) -> String {
     let nodes = nodes.join(", ");
     format!(
         "{region}: added as region {number} at {nodes}, but has not connected. To undo: `sojourn region forget {region}`\n"
     )
+}
+
+fn witness(status: &Regions, witness: &WitnessStatus) -> String {
+    let state = if crate::health::witness::votes(status, witness) { "voting" } else { "not voting" };
+    let behind = |name| format!("{name}: would not take over automatically until it is serving and has caught up\n");
+    format!("{}: witness, {state}\n{}", witness.region, witness.behind.iter().map(behind).collect::<String>())
 }
 
 fn conflicts(count: Option<u64>) -> String {

@@ -81,7 +81,7 @@ impl Evidence<'_> {
         if self.was_isolated(here, call.invoked.at.saturating_sub(KEY_LEASE), ended.at) {
             return true;
         }
-        let lost_after = if self.regions.all.len() == 2 { PARTNER_SILENCE } else { LOST_AFTER };
+        let lost_after = if self.regions.sites().len() == 2 { PARTNER_SILENCE } else { LOST_AFTER };
         let silence = if self.anticipates_failover() { SILENT_AFTER } else { lost_after } - 2 * SAMPLE_EVERY;
         let looked_up = call.invoked.at.saturating_sub(KEY_LEASE + SAMPLE_EVERY)..=ended.at + SAMPLE_EVERY;
         let creations = || self.reference.history(key).iter().filter(|change| change.base.is_none());

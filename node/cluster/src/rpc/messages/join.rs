@@ -68,7 +68,7 @@ pub struct RegionLocation {
     pub namespaces: BTreeMap<NamespaceId, String>,
     /// The addresses at which its nodes listen for other nodes.
     pub nodes: BTreeMap<NodeId, String>,
-    /// Which shard holds which slots, from first to last.
+    /// Which shard holds which slots, from first to last. A witness has none.
     pub slots: Vec<((Slot, Slot), ShardId)>,
     /// The leader of each shard, as far as the answering node knows.
     pub leaders: BTreeMap<ShardId, NodeId>,

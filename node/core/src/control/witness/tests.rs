@@ -1,0 +1,66 @@
+use super::*;
+use crate::control::{Admitted, ControlCommand, Step, Successors, samples::*};
+
+const WITNESS: RegionId = RegionId(9);
+
+fn admit(region: RegionId, name: &str, is_witness: bool) -> ControlCommand {
+    ControlCommand::Admit { region, admitted: Admitted { name: name.into(), entrances: [].into(), is_witness } }
+}
+
+fn join_witness(mark: u128) -> ControlCommand {
+    ControlCommand::JoinWitness { region: WITNESS, mark, name: "w".into(), entrances: [].into(), voter: NodeId(1) }
+}
+
+pub(super) fn lose(region: RegionId) -> ControlCommand {
+    ControlCommand::Fence { region, cause: Cause::Lost, at: AT }
+}
+
+/// Two regions that have each other's writes, and a witness.
+pub(super) fn witnessed() -> ControlState {
+    let mut state = world(2);
+    done(&mut state, admit(WITNESS, "w", true));
+    done(&mut state, join_witness(9));
+    assert_eq!((state.failover.mode, state.awaited_sync()), (FailoverMode::Automatic, None));
+    let mut state = leased(state, 3_000);
+    assert_eq!(refused(&mut state, lose(NA)), ControlRefusal::NotAutomatic(NA));
+    let since = state.awaited_sync().expect("both are behind");
+    done(&mut state, ControlCommand::ConfirmSync { since });
+    state
+}
+
+#[test]
+fn only_an_operator_makes_a_region_primary_that_is_behind() {
+    let mut state = witnessed();
+    done(&mut state, lose(EU));
+    gather(&mut state, EU, [EU]);
+    assert_eq!(refuse(&mut state, EU, Step::Name { successors: Successors::one(EU) }), ControlRefusal::NotAble(EU));
+    done(&mut state, give_up(NA));
+    hand_to(&mut state, EU, EU);
+    gather(&mut state, NA, [EU]);
+    hand_to(&mut state, NA, EU);
+}
+
+#[test]
+fn a_witness_joins_only_two_regions_in_its_role_and_with_its_disk() {
+    for regions in [1, 3] {
+        assert_eq!(refused(&mut world(regions), admit(WITNESS, "w", true)), WitnessRefusal::NeedsTwoRegions.into());
+    }
+    for (is_witness, wrong) in [(true, join(WITNESS.0, "w", None)), (false, join_witness(9))] {
+        let mut state = world(2);
+        done(&mut state, admit(WITNESS, "w", is_witness));
+        assert_eq!(refused(&mut state, wrong), WitnessRefusal::WrongRole("w".into()).into());
+    }
+    let mut state = witnessed();
+    done(&mut state, admit(WITNESS, "w", true));
+    assert!(matches!(refused(&mut state, join_witness(10)), ControlRefusal::RegionNumberTaken { .. }));
+    assert_eq!(refused(&mut state, admit(APAC, "apac", false)), WitnessRefusal::Exists("w".into()).into());
+}
+
+#[test]
+fn retiring_the_witness_makes_failover_manual_and_room_for_a_region() {
+    let mut state = witnessed();
+    done(&mut state, ControlCommand::RetireWitness { region: WITNESS });
+    assert_eq!((state.failover.mode, state.sites().count()), (FailoverMode::Operator, 2));
+    assert_eq!(refused(&mut state, join_witness(9)), ControlRefusal::Forgotten(WITNESS));
+    done(&mut state, admit(APAC, "apac", false));
+}

@@ -1,0 +1,51 @@
+//! Two regions and a witness, from its admission to its retirement.
+
+use sojourn_test_kit::{
+    cluster::{Cluster, Spec, eu, na},
+    http_get, until,
+};
+
+#[test]
+fn a_witness_makes_failover_automatic_and_holds_no_session() -> anyhow::Result<()> {
+    let mut cluster = Cluster::prepare(&Spec { unlisted: Some(2), ..crate::spec("na,eu,tie", 1) })?;
+    cluster.regions_mut()[2].configure(0, "region.witness", "true");
+    cluster.regions_mut().iter_mut().try_for_each(|region| region.start_node(0))?;
+    cluster.regions_mut()[..2].iter_mut().try_for_each(|region| region.wait_ready())?;
+    let (http, peers) = (cluster.regions()[2].first().http, cluster.regions()[2].first().peers.to_string());
+    let is_unready =
+        |reason| http_get(http, "/readyz").is_ok_and(|(status, text)| status == 503 && text.contains(reason));
+    until("it says what it waits for", || is_unready("region add --witness"));
+    until("the cluster has bootstrapped", || cluster.get("/v1/regions")["regions"][1]["phase"] == "serving");
+
+    cluster.done(&["region", "policy", "--lease", "5s"]);
+    cluster.done(&["region", "add", "tie", &peers, "--id", "2", "--witness", "--wait"]);
+    assert!(cluster.done(&["region", "status"]).out.contains("tie: witness"));
+    cluster.run(&["region", "add", "asia", &peers, "--id", "3"]).reports(1, &["region retire tie"]);
+    assert!(cluster.regions()[2].first().connect().is_err());
+
+    assert_eq!(cluster.served_at(eu(0), "MSET private-kept 1 private-ended 1"), "+OK");
+    cluster.wait_for_count(na(0), 2);
+    assert_eq!(cluster.redis_at(eu(0), "DEL private-ended"), ":1");
+    cluster.regions_mut()[1].kill(0)?;
+    until("eu is failed over", || cluster.get("/v1/regions")["regions"][1]["phase"] == "open");
+    assert_eq!(cluster.served_at(na(0), "EXISTS private-kept private-ended"), ":1");
+    assert_eq!(cluster.served_at(na(0), "DEL private-kept"), ":1");
+    assert_eq!(cluster.get("/v1/regions")["witness"]["behind"][0], "eu");
+    cluster.run(&["region", "retire", "tie"]).reports(1, &["a region is down"]);
+
+    cluster.regions_mut()[1].start_node(0)?;
+    until("eu is back", || cluster.get("/v1/regions")["regions"][1]["phase"] != "open");
+    cluster.done(&["region", "failback", "eu", "--wait"]);
+    until("eu may take over again", || cluster.get("/v1/regions")["witness"]["behind"][0].is_null());
+    assert_eq!(cluster.served_at(eu(0), "EXISTS private-kept"), ":0");
+    let has_ids = |region: usize| {
+        let data = cluster.regions()[region].first().data_dir();
+        std::process::Command::new("grep").args(["-rq", "private-"]).arg(data).status().map(|status| status.success())
+    };
+    assert!(has_ids(0)? && !has_ids(2)?);
+
+    cluster.done(&["region", "retire", "tie"]);
+    assert_eq!(cluster.get("/v1/regions")["failover"], "operator");
+    until("it says that it is retired", || is_unready("removed"));
+    Ok(())
+}
