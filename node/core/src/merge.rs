@@ -40,8 +40,10 @@ fn join(left: &Record, right: &Record, life: Life) -> Record {
     }
     // A body that lives on keeps its own life, which says whether it is frozen.
     if life != Life::Live {
+        if record.renamed_to().is_none() {
+            record.owner = None;
+        }
         record.life = life.into();
-        record.owner = None;
         record.body = Body::Hot(Fields::new());
     }
     record

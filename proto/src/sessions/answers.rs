@@ -131,7 +131,8 @@ impl Change {
             incarnation,
             version,
             deadline: record.deadline(),
-            owner: record.owner.clone(),
+            // A tombstone may name the new id, which watchers of the old one must not learn.
+            owner: record.owner.clone().filter(|_| record.life == sojourn_core::Life::Live),
         }
     }
 }

@@ -141,6 +141,7 @@ wire_enum!(MoveStep {
     3 => Forget { from, version },
     4 => Close { version },
     @4 5 => Recall { from, version },
+    @14 6 => LogOut { renamed_at },
 });
 
 wire_enum!(Outcome {

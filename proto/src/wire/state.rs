@@ -20,7 +20,7 @@ wire_enum!(HeldKeys { 0 => Slot, 1 => Hash[hash], 2 => None });
 wire_struct!(SenderAnswers { settled, heard_ms, answers });
 wire_struct!(Answers { origins, swept, clock_ms });
 wire_struct!(Departure { to, replace, rules, version, since, view, @4 meanwhile });
-wire_enum!(Meanwhile { 0 => Nothing, 1 => Replaced, 2 => Destroyed });
+wire_enum!(Meanwhile { 0 => Nothing, 1 => Replaced, 2 => Destroyed, @14 3 => LoggedOutElsewhere });
 wire_struct!(Arrival { version, arrived, slot, @4 incarnation });
 wire_struct!(Moves { departures, arrivals, closed });
 wire_struct!(Right { epoch, acts, former, missing_since });

@@ -165,3 +165,23 @@ async fn a_move_to_a_region_that_cannot_receive_holds_up_no_other() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_logout_follows_the_renames_of_the_other_side() {
+    cut_off(seconds(12), async |run| {
+        propose(run, ControlCommand::SetIsolation { keeps_serving: true }).await;
+        let (home, abroad) = (User::new(run), User::at(run, run.scenario.healthy_region()));
+        home.send("MSET a user b user c user d user").await;
+        run.until(run.scenario.fault_at + seconds(8)).await;
+        home.send_all("DEL a;RENAME b b2;RENAME b2 {b2}3;EXPIRE c 1;SET d saved").await;
+        abroad.send_all("RENAME a a2;DEL b;RENAME c {c}2;RENAME d d2").await;
+        run.until(run.scenario.fault_at + seconds(19)).await;
+        for user in [home, abroad] {
+            for key in ["a2", "{b2}3", "{c}2"] {
+                assert_eq!(user.send(&format!("EXISTS {key}")).await, "0", "{key}");
+            }
+            assert_eq!(user.send("GET d2").await, "user");
+        }
+    })
+    .await;
+}

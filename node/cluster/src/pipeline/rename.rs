@@ -115,10 +115,21 @@ impl Rename {
 
 /// Completes a rename that was left unfinished.
 async fn resume(backend: &Arc<dyn Backend>, found: Stamp, from: Key, departure: Departure) -> Result<(), Unavailable> {
-    let Departure { to, replace, rules, version, view, meanwhile, since: _ } = departure;
+    let Departure { to, replace, rules, version, view, meanwhile, since } = departure;
     let rename = Rename { backend: backend.clone(), rules, from, to, replace };
     let (from, to) = (&rename.from, &rename.to);
     match view {
+        _ if meanwhile == Meanwhile::LoggedOutElsewhere => {
+            // The new id may be among the writes that are still to be reconciled.
+            let is_final = backend.world().is_some_and(|world| world.members().all(|home| home.is_reconciled()));
+            let (region, op) = (backend.region(), Op::Move { step: MoveStep::LogOut { renamed_at: since } });
+            let rules = region.namespaces.get(&to.namespace()).map_or(rules, |it| it.policy.rules(false));
+            let outcome = backend.write_one(Command::new(to.clone(), rules, op)).await?;
+            if outcome == Outcome::Count(1) || outcome == Outcome::Count(0) && is_final {
+                rename.step(from, MoveStep::Close { version }).await?;
+            }
+            return Ok(());
+        }
         // The session may have arrived before it was destroyed.
         _ if meanwhile == Meanwhile::Destroyed => {
             rename.check_age(found)?;
@@ -169,7 +180,10 @@ impl Controller for RenameRecovery {
         let name = |(from, departure): &(Key, Departure)| (from.clone(), departure.version);
         let since = |name: (Key, Version)| (self.seen.get(&name).copied().unwrap_or(now), name);
         self.seen = found.iter().map(name).map(since).map(|(at, name)| (name, at)).collect();
-        let is_left = |one: &(Key, Departure)| self.seen.get(&name(one)).is_some_and(|at| now >= *at + LEFT_AFTER);
+        let is_left = |one: &(Key, Departure)| {
+            one.1.meanwhile == Meanwhile::LoggedOutElsewhere
+                || self.seen.get(&name(one)).is_some_and(|at| now >= *at + LEFT_AFTER)
+        };
         let left: Vec<_> = found.into_iter().filter(is_left).collect();
         let backend: Arc<dyn Backend> = Arc::new(self.pipeline.clone());
         let mut resumed = Ok(());

@@ -142,7 +142,7 @@ fn could_log_out(op: &Op) -> bool {
 /// Predicts whether `op` will be a logout for the session `record`. A wrong guess only costs time.
 pub fn may_log_out(op: &Op, rules: &Rules, record: &Record, now: Stamp) -> bool {
     match op {
-        Op::Move { step } => matches!(step, MoveStep::Settle { .. }),
+        Op::Move { step } => matches!(step, MoveStep::Settle { .. } | MoveStep::LogOut { .. }),
         _ if record.life != Life::Live => op.deletes(),
         Op::Rename { .. } | Op::Login { .. } | Op::NameUser { .. } => true,
         Op::Set { owner, .. } | Op::Put { owner: owner @ Some(_), .. } | Op::Patch { owner: owner @ Some(_), .. }

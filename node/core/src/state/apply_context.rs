@@ -177,20 +177,20 @@ impl ApplyContext<'_> {
 
     /// Ends the session under `key`.
     pub fn end(&mut self, key: &Key, expired: bool) {
-        self.leave_tombstone(key, expired, false, |ban| ban);
+        self.leave_tombstone(key, expired, None, |ban| ban);
     }
 
     /// Ends a user's session whose record does not show the user.
     pub fn end_logged_out(&mut self, key: &Key) {
         let at_least = self.rules.logins.protects_logouts.then_some(Ban::Logins);
-        self.leave_tombstone(key, false, false, |ban| ban.or(at_least));
+        self.leave_tombstone(key, false, None, |ban| ban.or(at_least));
     }
 
     fn leave_tombstone(
         &mut self,
         key: &Key,
         expired: bool,
-        is_renamed: bool,
+        renamed_to: Option<&Key>,
         adjust_ban: impl FnOnce(Option<Ban>) -> Option<Ban>,
     ) {
         let Some(old) = self.state.records.get(key) else { return };
@@ -225,9 +225,9 @@ impl ApplyContext<'_> {
             life: Life::Dead { at: self.stamp, collect_at, expired }.into(),
             version: self.next_version(key, old.home, old.version),
             written: self.stamp,
-            idle_deadline: if is_renamed { Record::RENAMED } else { old.idle_deadline },
+            idle_deadline: if renamed_to.is_some() { Record::RENAMED } else { old.idle_deadline },
             absolute_deadline,
-            owner: None,
+            owner: renamed_to.and_then(|to| self.link_to(&old, to)),
             ..old.with_body(Body::Hot(Fields::new()))
         };
         let is_revoked = !expired && self.state.is_revoked(key, &old);
@@ -239,18 +239,19 @@ impl ApplyContext<'_> {
 
     /// Destroys the live session under `key`, and tells watchers of it as `event`.
     pub fn end_as(&mut self, key: &Key, event: Event) {
-        self.leave_tombstone(
-            key,
-            false,
-            event == Event::RenameFrom && self.state.edition >= Edition::Format13,
-            |ban| ban,
-        );
+        self.leave_tombstone(key, false, None, |ban| ban);
         self.report_as(event);
+    }
+
+    /// Ends the live session under `key`, which gets the id `to`.
+    pub fn end_renamed(&mut self, key: &Key, to: &Key) {
+        self.leave_tombstone(key, false, Some(to).filter(|_| self.state.edition >= Edition::Format13), |ban| ban);
+        self.report_as(Event::RenameFrom);
     }
 
     /// Destroys a hash that has lost its only field, the user. As if it had more fields, the user may log in again.
     pub fn end_without_user(&mut self, key: &Key, event: Event) {
-        self.leave_tombstone(key, false, false, |ban| ban.filter(|ban| *ban == Ban::All));
+        self.leave_tombstone(key, false, None, |ban| ban.filter(|ban| *ban == Ban::All));
         self.report_as(event);
     }
 

@@ -69,7 +69,8 @@ impl Side {
     pub(super) fn of(record: &Record) -> Self {
         let Record { incarnation, version, home, kind, written, .. } = *record;
         let fields = ApplyContext::fields(record).ok().cloned();
-        Self { incarnation, version, home, kind, life: record.life.get(), written, owner: record.owner.clone(), fields }
+        let owner = record.owner.clone().filter(|_| record.renamed_to().is_none());
+        Self { incarnation, version, home, kind, life: record.life.get(), written, owner, fields }
     }
 
     /// A live session that keeps its fields.

@@ -73,6 +73,12 @@ pub enum MoveStep {
         /// The version that was moved.
         version: Version,
     },
+    /// Ends the session that got this id by a rename, or follows it to its next id: see [`Meanwhile::LoggedOutElsewhere`]. Answers
+    /// `Count(0)` if the id is unknown, else `Count(1)`.
+    LogOut {
+        /// When it was renamed.
+        renamed_at: Stamp,
+    },
     /// The new id's shard will drop its note, so the old id's shard drops its own. Answers `Done`.
     Close {
         /// The version that was moved.
@@ -109,6 +115,8 @@ pub enum Meanwhile {
     Replaced,
     /// The session was destroyed. It neither comes back nor lives under its new id.
     Destroyed,
+    /// The rename is complete, but the other side of a partition has logged the session out under its old id.
+    LoggedOutElsewhere,
 }
 
 /// The result of a rename from another shard.
@@ -155,6 +163,7 @@ impl ApplyContext<'_> {
             MoveStep::Arrive { from, replace, view } => self.arrive(key, from, replace, *view),
             MoveStep::Settle { version, arrived } => self.settle(key, version, arrived),
             MoveStep::Recall { from, version } => self.recall(key, from, version),
+            MoveStep::LogOut { renamed_at } => Ok(self.log_out_renamed(key, renamed_at)),
             MoveStep::Forget { from, version } => {
                 let is_release = self.state.edition < Edition::Format4;
                 let closed = self.state.moves.closed.entry((self.stamp, from)).or_insert(version);
@@ -190,7 +199,7 @@ impl ApplyContext<'_> {
         }
         let view = Box::new(View::of(&record, &Projection::Whole, record.idle_deadline)?);
         if !self.state.plants.has(Bug::RenameKeepsBoth) {
-            self.end_as(key, Event::RenameFrom);
+            self.end_renamed(key, &to);
         }
         let (rules, version, since) = (self.command_rules, record.version, self.stamp);
         let (kept, meanwhile) = (Some(view.clone()), Meanwhile::Nothing);

@@ -40,6 +40,7 @@ mod receipts;
 mod recent_transactions;
 mod records;
 mod region_return;
+mod renamed_logouts;
 mod residency;
 pub mod revocations;
 mod rewrites;

@@ -70,6 +70,9 @@ impl ApplyContext<'_> {
         for orphan @ Orphaned { key, mine, .. } in orphans {
             self.supersede_stale_expiry(key, mine);
             let (mut current, epoch) = (self.state.records.get(key), epoch_after(mine));
+            if let Some(current) = &current {
+                self.note_renamed_logout(key, mine, current, epoch);
+            }
             let mut settled = self.decide(orphan, how, epoch);
             if is_rejected && let Some(kept) = self.reject(key, &settled, current.as_deref()) {
                 let event = told_as(&kept);

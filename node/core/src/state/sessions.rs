@@ -136,7 +136,7 @@ impl ApplyContext<'_> {
             return Ok(Outcome::Count(0));
         }
         let moved = self.under(to, &record)?;
-        self.end_as(key, Event::RenameFrom);
+        self.end_renamed(key, to);
         self.place(to, moved, Event::RenameTo);
         Ok(Outcome::Count(1))
     }
