@@ -124,7 +124,7 @@ pub(crate) enum Ended {
     NotFetched,
     #[error("the region now writes another format")]
     Upgraded,
-    #[error("the edits of {} large sessions do not fit their replicas", .0.len())]
+    #[error("the edits of {} sessions do not fit their replicas", .0.len())]
     MissingBase(Vec<Key>),
     #[error("the source's changes were rejected: {0}")]
     Barred(Refusal),

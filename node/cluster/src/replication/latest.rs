@@ -1,4 +1,4 @@
-//! Condenses the changes of several log entries into a batch: one record per session, and edits for large sessions.
+//! Condenses the changes of several log entries into a batch: one record per session, and edits where followers have most of it.
 
 use sojourn_core::{
     Effect, Key, Record, RegionId, Request, State,
@@ -34,7 +34,7 @@ impl Latest {
         let (mut records, mut edits) = (Vec::with_capacity(self.0.len()), BTreeMap::new());
         for (key, (record, edited)) in self.0 {
             let key = under(&key, &record);
-            let takes_edit = !needs_whole(&key) && record.is_large();
+            let takes_edit = !needs_whole(&key);
             let Some((edited, fields)) = edited.zip(record.fields()).filter(|_| takes_edit) else {
                 records.push((key, Arc::unwrap_or_clone(record)));
                 continue;

@@ -7,7 +7,7 @@ use super::{
     Edited, Edition, Effect, Ended, Event, SESSION_BYTES_MAX, State,
     bans::{Ban, LOGIN_BAN_MS},
     dirty_records::Part,
-    list_place,
+    edits, list_place,
 };
 use crate::{
     Bug,
@@ -359,7 +359,7 @@ impl ApplyContext<'_> {
         }
         let record = Arc::new(record);
         let told = self.state.is_primary_of(key, &record);
-        let State { records, given, index, unsaved, warmth, .. } = &mut *self.state;
+        let State { records, given, index, unsaved, warmth, edition, .. } = &mut *self.state;
         given.remove(key);
         warmth.enter(&record);
         let before = records.insert(key, record.clone());
@@ -370,9 +370,10 @@ impl ApplyContext<'_> {
             }
             None => index.insert(key, &record),
         }
-        unsaved.note(key, before.as_ref(), Some(&record), Part::of(event));
+        let is_unchanged = before.as_ref().is_some_and(|before| edits::is_unchanged(*edition, before, &record));
+        unsaved.note(key, before.as_ref(), Some(&record), if is_unchanged { Part::Head } else { Part::of(event) });
         let is_other = before.as_ref().is_none_or(|before| before.incarnation != record.incarnation);
-        let edited = before.and_then(|before| Edited::between(&before, &record));
+        let edited = before.and_then(|before| Edited::between(&before, &record, is_unchanged));
         let created = is_other && record.life == Life::Live;
         self.effects.push(Effect { key: key.clone(), event, record: record.clone(), told, created, edited });
         record

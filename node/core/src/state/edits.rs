@@ -1,6 +1,7 @@
 //! Writes to large sessions travel as edits: a source notes which fields changed, and a follower applies them to its replica.
+//! A write that changes no field, as most page views do, is an empty edit whatever the size.
 
-use super::State;
+use super::{Edition, State};
 use crate::{
     command::Refusal,
     ids::Key,
@@ -10,6 +11,9 @@ use std::{collections::BTreeMap, sync::Arc};
 
 /// Roughly the memory of the branches that a write to a large session copies.
 const BRANCHES_BYTES: u64 = 1 << 10;
+
+/// Smaller sessions take no more room than an edit.
+const UNCHANGED_BYTES_MIN: u64 = 64;
 
 /// The fields that one write to a large session changed.
 #[derive(Debug, Default)]
@@ -22,15 +26,30 @@ pub struct Edited {
 
 impl Edited {
     /// `None` if followers should get all fields of `after`.
-    pub(super) fn between(before: &Record, after: &Record) -> Option<Arc<Self>> {
+    pub(super) fn between(before: &Record, after: &Record, is_unchanged: bool) -> Option<Arc<Self>> {
         if !before.is_large() {
-            return None;
+            // After a failover or a move, the earlier version came in another stream, which a follower may lag in.
+            let origin = |record: &Record| (record.home, record.version.epoch, record.is_frozen());
+            let bytes = after.body_bytes();
+            let is_worth_it = is_unchanged && bytes >= UNCHANGED_BYTES_MIN && origin(before) == origin(after);
+            return is_worth_it.then(|| Arc::new(Self { names: Vec::new(), bytes }));
         }
         // Fields on disk do not change.
         let Some(new) = after.fields() else { return Some(Arc::default()) };
         let old = before.fields()?;
         Some(Arc::new(Self { names: new.changed_names(old)?, bytes: BRANCHES_BYTES + new.unshared_bytes(old) }))
     }
+}
+
+/// Whether a write has left the fields of a small session as they were.
+pub(super) fn is_unchanged(edition: Edition, before: &Record, after: &Record) -> bool {
+    let is_same_session =
+        before.life == Life::Live && after.life == Life::Live && before.incarnation == after.incarnation;
+    edition >= Edition::Format14
+        && is_same_session
+        && !before.is_large()
+        && before.kind == after.kind
+        && before.body == after.body
 }
 
 impl State {
@@ -43,7 +62,15 @@ impl State {
         let mut keys = Vec::new();
         records.retain_mut(|(key, record)| {
             let Some(edit) = edits.get(key) else { return true };
-            let known = self.records.get(key).filter(|known| known.life == Life::Live);
+            let known = self.records.get(key);
+            // A logout may overtake its stream.
+            let is_later = |known: &Record| {
+                known.home == record.home && known.incarnation >= record.incarnation && known.version > record.version
+            };
+            if self.edition >= Edition::Format14 && known.as_deref().is_some_and(is_later) {
+                return false;
+            }
+            let known = known.filter(|known| known.life == Life::Live);
             let known = known.as_deref();
             // Changes arrive a second time after a copy. A merge would ignore them, too.
             if known.is_some_and(|known| known.incarnation == record.incarnation && known.version > record.version) {

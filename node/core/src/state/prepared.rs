@@ -119,7 +119,7 @@ impl ApplyContext<'_> {
             // Its version was answered already, and what it was is nowhere but here.
             self.place(key, recast, renamed.event);
             if let Some(effect) = self.effects.last_mut() {
-                effect.created = renamed.created;
+                (effect.created, effect.edited) = (renamed.created, None);
             }
             return Ok(Outcome::Done);
         }

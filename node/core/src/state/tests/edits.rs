@@ -82,6 +82,27 @@ fn an_edit_without_its_base_leaves_replica_and_cursor_alone() {
     }
 }
 
+#[test]
+fn a_page_view_neither_sends_nor_stores_the_value_again() {
+    let expiry = Expiry::After { ms: 90_000 };
+    let save =
+        |byte| Op::Set { value: [byte; 1_000].into(), expiry, condition: Condition::Always, get: false, owner: None };
+    let mut source = State::new(SOURCE.region, 1);
+    write(&mut source, save(1));
+    let mut follower = follower_of(&source);
+    drop([&mut source, &mut follower].map(|state| (state.take_unsaved(), state.saved())));
+
+    let views =
+        [Op::GetExpire { expiry }, save(1)].map(|op| run_with_effects(&mut source, T + 9, "index", op).1.remove(0));
+    assert_eq!(absorb(&mut follower, T + 9, edit(&views)), Outcome::Count(1));
+    assert!(follower.record(&key("index")) == source.record(&key("index")));
+    assert!([&mut source, &mut follower].into_iter().all(|state| !state.take_unsaved()[&key("index")].body));
+
+    assert!(write(&mut source, save(2)).edited.is_none());
+    write(&mut source, Op::Destroy);
+    assert_eq!(absorb(&mut follower_of(&source), T + 9, edit(&views)), Outcome::Count(0), "a logout has overtaken it");
+}
+
 proptest! {
     #[test]
     fn ranks_select_what_sorting_would(
