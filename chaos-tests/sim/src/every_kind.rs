@@ -29,7 +29,7 @@ enum Workload {
     Availability,
 }
 
-const KINDS: [Kind; 11] = [
+const KINDS: [Kind; 12] = [
     Kind {
         name: "a region",
         regions: 1,
@@ -56,6 +56,15 @@ const KINDS: [Kind; 11] = [
         workload: Workload::Sessions,
         gate: 130,
         release: 3_000,
+    },
+    Kind {
+        name: "two regions and a witness",
+        regions: 2,
+        losses: true,
+        areas: false,
+        workload: Workload::Sessions,
+        gate: 8,
+        release: 1_000,
     },
     Kind {
         name: "five regions",

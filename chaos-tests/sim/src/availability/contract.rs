@@ -44,7 +44,7 @@ const FAILBACK: Duration = seconds(120);
 /// How long it has to be healthy first.
 const HOLD_OFF: Duration = seconds(30);
 
-/// The documented wait during a failback.
+/// The documented wait during a failback or a planned failover.
 const FAILBACK_WAIT: Duration = seconds(4);
 
 /// How long a silent region may hold up a shared connection, beyond the usual round trips of those in line.
@@ -75,6 +75,8 @@ pub fn judge<'a>(scenario: &Scenario, request: &'a Request, changes: LastChanges
     let round_trip = round_trip(scenario, request);
     let allowed = outage.as_ref().map(|outage| allowance(scenario, request, outage, changes)).unwrap_or_default();
     let allowed = allowed.and(of_second_fault(scenario, request, changes)).and(of_rehoming(scenario, request));
+    let is_handed_over = scenario.has_planned_failover && follows(request, changes.primary);
+    let allowed = allowed.and(Allowance { wait: FAILBACK_WAIT * u32::from(is_handed_over), ..Allowance::default() });
     let work = LOCAL_WORK + if request.operation == Operation::Move { MOVE_COMMIT } else { Duration::ZERO };
     let budget = work + round_trip * (request.round_trips(scenario) + allowed.round_trips) + allowed.wait;
     if request.error.is_some() && !allowed.error || request.ended - request.first_in_line > budget {
