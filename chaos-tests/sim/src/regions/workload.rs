@@ -151,12 +151,14 @@ pub struct Taste {
     marks: bool,
     /// Whether it creates large hashes.
     pads: bool,
+    /// Whether some of its writes change no field.
+    views: bool,
 }
 
 impl Taste {
     /// The taste of `client`.
     pub fn new(client: u64, plan: &crate::plan::Plan) -> Self {
-        Self { client, asked: 0, marks: plan.areas, pads: plan.has_large_sessions() }
+        Self { client, asked: 0, marks: plan.areas, pads: plan.has_large_sessions(), views: plan.stress.is_none() }
     }
 
     /// What the client writes next. `seen` are versions that it saw; `now_ms` is about the time.
@@ -225,12 +227,17 @@ impl Taste {
     /// The fields of a new hash.
     fn first_fields(&self, rng: &mut StdRng) -> Fields {
         let pad = |number: u8| ([b'b', number].into(), vec![number; 700].into());
-        let fields = self.fields(rng);
+        let fields = self
+            .fields(rng)
+            .with(&Fields::from_slices(Vec::from_iter(self.views.then_some((&b"p"[..], &[0; 64][..])))));
         if self.pads && rng.random() { fields.with(&Fields::from_pairs((0..12).map(pad))) } else { fields }
     }
 
     fn patch(&self, rng: &mut StdRng, if_version: Option<Version>) -> Op {
-        let (set, remove) = (self.fields(rng), vec![Box::from(&b"c"[..])]);
+        // As in a page view, which is replicated without the fields.
+        let is_unchanged = self.views && rng.random_ratio(1, 3);
+        let (set, remove) =
+            if is_unchanged { Default::default() } else { (self.fields(rng), vec![Box::from(&b"c"[..])]) };
         Op::Patch { set, remove, if_version, expiry: Expiry::Never, owner: None }
     }
 
