@@ -21,10 +21,11 @@ fn a_client_waits_for_its_own_region_instead_of_reading_the_successors_older_cop
         cluster.dev(&["wan", "cut", link]).done();
     }
     runtime.block_on(client.put(&id, Put::new().field("cart", "acknowledged"))).expect("saved");
-    until("na is failed over", || cluster.redis_at(eu(0), "GET probe") == "1");
+    // Until the lease has ended. Waiting for the successor could outlast the 9 s after which clients are meant to leave.
+    sleep(Duration::from_secs(3));
     let reading = runtime.spawn(async move { client.get(&id).await });
     // Longer than the client waits for a region in other trouble.
-    sleep(Duration::from_secs(2));
+    sleep(Duration::from_millis(2_500));
     cluster.dev(&["wan", "heal"]).done();
     let session = runtime.block_on(reading).expect("no panic").expect("read").expect("it exists");
     assert_eq!(session.text("cart"), Some("acknowledged"));
