@@ -8,11 +8,14 @@ use serde::de::DeserializeOwned;
 use sojourn_proto::wire::{Reader, Wire};
 
 /// How many first numbers are tried: more than any enum has tags.
-const TAGS: u8 = 64;
+const TAGS: u8 = 128;
 
 /// How often each of them is tried, and how many values of each are kept.
 const TRIES: usize = 24;
 const KEPT: usize = 2;
+
+/// A struct with many fields is seldom read to its end, so further noise is tried until one is.
+const ROUNDS_MAX: u64 = 256;
 
 const NOISE_BYTES: usize = 8 << 10;
 const VALUE_BYTES_MAX: usize = 400;
@@ -28,7 +31,10 @@ pub fn grown_postcard<T: DeserializeOwned>() -> Vec<T> {
 }
 
 fn grow<T>(read: impl Fn(&[u8]) -> Option<T>) -> Vec<T> {
-    let mut random = Random(1);
+    (1..=ROUNDS_MAX).map(|seed| grow_from(Random(seed), &read)).find(|values| !values.is_empty()).unwrap_or_default()
+}
+
+fn grow_from<T>(mut random: Random, read: impl Fn(&[u8]) -> Option<T>) -> Vec<T> {
     let noise = noise(&mut random);
     let mut values = Vec::new();
     for tag in 0..TAGS {

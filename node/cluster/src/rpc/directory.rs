@@ -365,7 +365,8 @@ mod tests {
 
     impl Enquiry for OneFrozen {
         fn ask(&self, address: String, _: Bytes) -> BoxFuture<'static, Result<Bytes, NoAnswer>> {
-            let (world, coordinates, namespaces, nodes, slots, leaders, voter, control) = Default::default();
+            let (world, coordinates, namespaces, nodes, leaders, voter, control) = Default::default();
+            let slots = vec![(Default::default(), ShardId(0))];
             let region = (EU, "eu".to_owned());
             let location =
                 RegionLocation { world, region, coordinates, namespaces, nodes, slots, leaders, voter, control };
