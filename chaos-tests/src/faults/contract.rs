@@ -10,6 +10,9 @@ pub const SLOW_S: f64 = 1.0;
 /// A login may wait about 3 s for the key leases of an unreachable region, on top of what any page may take.
 pub const LOGIN_S_MAX: f64 = 3.0 + SLOW_S;
 
+/// The lease of 3 s plus about 2 s, on top of what any page may take.
+pub const FAILOVER_S_MAX: f64 = 5.0 + SLOW_S;
+
 /// What a drill can violate: the five harms, worst first, and then what the cluster owes besides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
@@ -97,8 +100,7 @@ impl Contract {
         readiness: Readiness::EndsWithin(10.0),
         ..Self::WAIT_OR_FAIL_OVER
     };
-    /// The lease of 3 s plus about 2 s, on top of what any page may take.
-    pub const REGION_LOSS: Self = Self { served_within_s: Some(5.0 + SLOW_S), ..Self::LONG_OUTAGE };
+    pub const REGION_LOSS: Self = Self { served_within_s: Some(FAILOVER_S_MAX), ..Self::LONG_OUTAGE };
     pub const UNSTABLE_REGION: Self = Self { errors: Errors::Any, readiness: Readiness::Any, ..Self::LONG_OUTAGE };
     pub const PARTIAL_LOSS: Self = Self { served_within_s: Some(15.0), ..Self::UNSTABLE_REGION };
     pub const OVERLOAD: Self = Self { errors: Errors::Logins, normal_within_s: Some(5.0), ..Self::WAIT };

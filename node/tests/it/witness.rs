@@ -24,9 +24,11 @@ fn a_witness_makes_failover_automatic_and_holds_no_session() -> anyhow::Result<(
     assert!(cluster.regions()[2].first().connect().is_err());
 
     assert_eq!(cluster.served_at(eu(0), "MSET private-kept 1 private-ended 1"), "+OK");
-    cluster.wait_for_count(na(0), 2);
+    assert_eq!(cluster.served_at(na(0), "SET at-home 1"), "+OK");
+    cluster.wait_for_count(na(0), 3);
     assert_eq!(cluster.redis_at(eu(0), "DEL private-ended"), ":1");
     cluster.regions_mut()[1].kill(0)?;
+    assert_eq!(cluster.redis_at(na(0), "DEL at-home"), ":1", "a logout waits for the fence");
     until("eu is failed over", || cluster.get("/v1/regions")["regions"][1]["phase"] == "open");
     assert_eq!(cluster.served_at(na(0), "EXISTS private-kept private-ended"), ":1");
     assert_eq!(cluster.served_at(na(0), "DEL private-kept"), ":1");

@@ -6,7 +6,7 @@ mod tests;
 mod timeline;
 
 use super::{
-    contract::{Check, Contract, Errors, LOGIN_S_MAX, Readiness},
+    contract::{Check, Contract, Errors, FAILOVER_S_MAX, LOGIN_S_MAX, Readiness},
     history::{Action, Habit, History, Load, Page, Read, Session},
     topology::REGIONS,
 };
@@ -167,9 +167,12 @@ impl Rules<'_> {
         let is_over = self.contract.normal_within_s.is_some_and(|s| page.began > history.fault_ended + s);
         let is_exposed = self.side(session) == Side::Trouble && page.ended >= history.fault_began && !is_over;
         if harm.kind == Check::SlowPage {
+            // Beside a witness, only the troubled region could confirm a logout, until it is fenced.
+            let awaits_fence = history.has_witness && self.contract.may_fail_over && page.began < history.fault_ended;
             // The contract limits the waits of users at home.
             return session.habit == Habit::Travels
                 || page.action == Action::Login && page.seconds() <= LOGIN_S_MAX
+                || page.action == Action::Logout && awaits_fence && page.seconds() <= FAILOVER_S_MAX
                 || is_exposed && page.seconds() <= self.contract.wait_s_max;
         }
         let may_fail = match self.contract.errors {

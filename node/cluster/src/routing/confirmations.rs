@@ -183,7 +183,7 @@ impl LeaderView<'_> {
     fn successors(&self, key: &Key, record: &Record) -> Option<RequiredAcks> {
         (self.confirms_logouts(key) && self.is_leased()).then_some(())?;
         let world = self.router.world.borrow().clone()?;
-        let regions = world.move_witnesses(self.router.here, record.home, key.namespace());
+        let regions = world.logout_witnesses(self.router.here, record.home, key.namespace());
         let count = world.logout_quorum(regions.len());
         let is_isolated =
             self.router.leases.is_waived(key) && regions.iter().filter(|it| self.router.is_up(**it)).count() < count;

@@ -85,7 +85,7 @@ fn logout_probes(view: &LeaderView<'_>, primary: RegionId, commands: &[Command])
     }
     keys.retain(|key| view.confirms_logouts(key) && is_replicating(view, primary, key));
     keys.retain(|key| {
-        let witnesses = world.move_witnesses(primary, primary, key.namespace());
+        let witnesses = world.logout_witnesses(primary, primary, key.namespace());
         witnesses.contains(&view.router.here) && world.logout_quorum(witnesses.len()) == 1
     });
     keys.into_iter().map(|key| Command::internal(key.clone(), Op::LogoutVersion)).collect()

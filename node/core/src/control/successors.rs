@@ -1,6 +1,6 @@
 //! Which region acts for each slot of a home region.
 
-use super::ControlState;
+use super::{ControlState, Phase};
 use crate::ids::{NamespaceId, RegionId, SLOTS, Slot};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,6 +62,15 @@ impl ControlState {
     pub fn move_witnesses(&self, primary: RegionId, home: RegionId, namespace: NamespaceId) -> BTreeSet<RegionId> {
         let available = self.members().filter(|region| region.id != primary && !region.away && region.is_waited_for());
         available.map(|region| region.id).filter(|region| self.residency.allows(*region, namespace, home)).collect()
+    }
+
+    /// The regions that confirm a logout. One that is [behind](Self::is_behind) cannot take over, so logouts need not wait while it
+    /// reconciles or resyncs.
+    pub fn logout_witnesses(&self, primary: RegionId, home: RegionId, namespace: NamespaceId) -> BTreeSet<RegionId> {
+        let is_serving = |id| self.regions.get(&id).is_some_and(|region| region.phase == Phase::Serving);
+        let mut regions = self.move_witnesses(primary, home, namespace);
+        regions.retain(|region| !self.is_behind(*region) || is_serving(*region));
+        regions
     }
 
     /// How many of so many witnesses must have a logout. With its primary, they then meet every majority of the regions.

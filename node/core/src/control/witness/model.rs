@@ -85,7 +85,7 @@ impl Search {
         let renewed = acting.map(|region| Primary {
             region: region.0.into(),
             last_change: state.last_change_of_hands,
-            waits: state.logout_quorum(state.move_witnesses(region, NA, NamespaceId(0)).len()) > 0,
+            waits: state.logout_quorum(state.logout_witnesses(region, NA, NamespaceId(0)).len()) > 0,
         });
         next.extend([None, renewed].map(|primary| World { primary, ..world }));
         if let Some(Primary { region, waits, .. }) = world.primary {

@@ -89,6 +89,7 @@ impl Outages<'_> {
             |region| matches!(self.health_if_replaceable(region), Some(RegionHealth::Up | RegionHealth::Unknown));
         let is_transient = match *error {
             _ if !error.may_be_partition() => return Cause::Refusal,
+            Unavailable::NotCopied { .. } if self.is_losing_partner() => true,
             Unavailable::NotCopied { reached, .. } => {
                 let others = self.world.members().filter(|other| other.id != self.here);
                 others.filter(|other| self.health.region(other.id) == RegionHealth::Up).count() > reached.into()
@@ -114,6 +115,12 @@ impl Outages<'_> {
         } else {
             Unavailable::home_away(home, Some(&self.world))
         }
+    }
+
+    /// Beside a witness, only the other region confirms logouts. If it does not, it is fenced, and then they need no confirmation.
+    fn is_losing_partner(&self) -> bool {
+        let is_pending = |other: &Region| other.id != self.here && (!other.is_replaced() || self.are_settling());
+        self.world.witness().is_some() && self.world.is_leased(self.here) && self.world.members().any(is_pending)
     }
 
     /// Whether some shards or regions may not act on a completed failover yet.
