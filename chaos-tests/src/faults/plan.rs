@@ -76,7 +76,8 @@ impl Drill {
                 (REGIONS[region], Target::ShardLeader, self.contract)
             };
             let steps = self.steps.iter().map(|step| Step { at, ..*step }).collect();
-            Self { text: format!("{}, at {site}", self.text), steps, target, contract, ..self.clone() }
+            let name = if at.host == WITNESS { format!("{}-witness", self.name) } else { self.name.clone() };
+            Self { name, text: format!("{}, at {site}", self.text), steps, target, contract, ..self.clone() }
         };
         (0..WITNESS.region + usize::from(self.steps.iter().all(hits_site))).map(at_site).collect()
     }

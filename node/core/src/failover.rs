@@ -187,7 +187,7 @@ fn plan_step(state: &ControlState, home: &Region, observed: &Observed, patience:
             }
             // If all regions that acted are declared lost at once, one of them has to start. The home region has
             // answered, so it is back.
-            let itself = (home.may_act_again() && is_fit(home.id)).then_some(home.id);
+            let itself = ((home.may_act_again() || state.is_last_resort(home)) && is_fit(home.id)).then_some(home.id);
             let heir = heir_among(state, home, is_fit).or(itself)?;
             Some(Step::Name { successors: Successors::one(heir) })
         }

@@ -44,7 +44,7 @@ pub async fn regions(node: &Node, with_counts: bool) -> Regions {
     for region in &mut regions.regions {
         region.voter_name = region.voter.and_then(|voter| node.name_of(RegionId(region.id), NodeId(voter)));
         if let Some(control) =
-            node.control.as_ref().filter(|_| regions.control.is_none() && region.phase != "forgotten")
+            node.control.as_ref().filter(|_| region.silent_ms.is_none() && region.phase != "forgotten")
         {
             region.silent_ms =
                 Some(control.unanswered_for(RegionId(region.id)).as_millis() as u64).filter(|ms| *ms > 0);

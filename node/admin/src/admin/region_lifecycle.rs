@@ -9,7 +9,7 @@ use axum::{Json, http::StatusCode};
 use sojourn_cluster::control::NotAgreed;
 use sojourn_consensus::peers::RemoteRoster;
 use sojourn_core::{
-    RegionId,
+    NodeId, RegionId,
     control::{
         AUTOMATIC_REGIONS_MIN, Admitted, ControlCommand, ControlOutcome, ControlRefusal, ControlState, FailoverMode,
         Phase, Region, Witness,
@@ -28,7 +28,9 @@ pub async fn plan_addition(node: Node, Body(new): Body<AddRegion>) -> Answer<Reg
         return Err(explained(NotAgreed::Refused(refusal), &state));
     }
     if new.witness {
-        return Ok(witness_addition(&state, &new));
+        let is_its = |node: &NodeId| RemoteRoster::region_of(*node) == Some(id);
+        let answers = control.view().await.figures.is_some_and(|figures| !figures.silent_voters.iter().any(is_its));
+        return Ok(witness_addition(&state, &new, answers));
     }
     let (has_joined, is_manual) = (state.regions.contains_key(&id), state.failover.mode == FailoverMode::Operator);
     let steps = [
@@ -52,12 +54,13 @@ pub async fn plan_addition(node: Node, Body(new): Body<AddRegion>) -> Answer<Reg
 fn witness_addition(
     state: &ControlState,
     AddRegion { region: name, number, nodes, .. }: &AddRegion,
+    answers: bool,
 ) -> Json<RegionChange> {
     let id = RegionId(*number);
     let steps = [
         (format!("Admit {name} as a witness with number {number}"), state.is_witness(id)),
         (format!("Wait for {name} to join from {}", nodes.join(", ")), state.witness().is_some()),
-        (format!("Give {name} its vote in the control group"), votes(state, id)),
+        (format!("Wait for {name} to vote (its /readyz says why it does not)"), votes(state, id) && answers),
         ("Make failover automatic".to_owned(), state.members().all(|region| !state.is_behind(region.id))),
     ];
     change(&steps, &[(format!("Do not list {name} in `world.regions`."), true)])

@@ -6,7 +6,11 @@ use super::{
 };
 use serde::{Deserialize, Serialize};
 use sojourn_cluster::{control::Figures, pipeline::shard_report::SessionsByHome};
-use sojourn_core::{RegionId, control::ControlState, failover::heir_among};
+use sojourn_core::{
+    RegionId,
+    control::{ControlState, Region, WayBack},
+    failover::heir_among,
+};
 
 /// Omitted settings are unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -118,9 +122,12 @@ impl FailOverPlan {
     ) -> Self {
         let silent_ms = |region: RegionId| figures.and_then(|figures| figures.silent_ms.get(&region).copied());
         let answers = |region: RegionId| region != lost && silent_ms(region).is_none_or(|ms| ms <= SILENT_MS_MAX);
+        // Of two regions, the survivor takes its own sessions back first.
+        let may_remain = |other: &&Region| other.way_back == WayBack::Merge && answers(other.id);
+        let survivor = state.members().find(may_remain).filter(|_| state.members().count() == 2).map(|it| it.id);
         let written = state.regions.values().filter(|home| home.holders().contains(&lost));
         let homes = written.map(|home| {
-            let heir = heir_among(state, home, answers);
+            let heir = heir_among(state, home, answers).or(survivor);
             let is_closed = heir.is_some_and(|heir| !state.residency.is_same_area(home.id, heir));
             let waits = heir.is_none() && state.is_confined() && !state.is_only_holder(home.id);
             let sessions = sessions.filter(|_| uncounted(state, home.id, here).is_empty());

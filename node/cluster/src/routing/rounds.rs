@@ -169,9 +169,9 @@ impl SessionRouter {
         has_majority && is_silent() && !round.has_seen && !is_partial(held, key) && self.may_miss(key, region)
     }
 
-    /// Whether so many regions are a majority, together with the witness if it answers.
+    /// Whether so many regions are a majority, together with the witness if it answers. It cannot vouch for replicas that are behind.
     pub(super) fn is_majority(&self, world: &sojourn_core::control::ControlState, regions: usize) -> bool {
-        let has_witness = world.witness().is_some_and(|witness| self.is_up(witness.id));
+        let has_witness = world.witness().is_some_and(|witness| self.is_up(witness.id)) && !world.is_behind(self.here);
         2 * (regions + usize::from(has_witness)) > world.sites().count()
     }
 

@@ -47,6 +47,18 @@ impl ControlState {
         causes.any(|cause| matches!(cause, Cause::Failback | Cause::Operator { force: false }))
     }
 
+    /// Whether a region takes its sessions back unreconciled, because an operator has given up the only other one. That one reconciles
+    /// with it instead, if it returns.
+    pub fn is_last_resort(&self, home: &Region) -> bool {
+        let is_given_up = |other: &Region| {
+            home.handover().is_some_and(|it| it.given_up.contains(&other.id) && !it.reports.contains_key(&other.id))
+        };
+        // Only entries of format 14 record incidents, so earlier logs replay as they did.
+        !self.incidents.is_empty()
+            && home.way_back == WayBack::Merge
+            && self.members().filter(|other| other.id != home.id).all(is_given_up)
+    }
+
     pub(super) fn fence(&mut self, lost: RegionId, cause: Cause, at: Stamp) -> Result<(), ControlRefusal> {
         let region = self.region(lost)?;
         // Only entries of format 13 set either, so earlier logs replay as they did.
@@ -189,7 +201,7 @@ impl ControlState {
         let named = successors.regions();
         for heir in &named {
             let able = if *heir == home {
-                region.may_act_again() && named.len() == 1
+                (region.may_act_again() || self.is_last_resort(region)) && named.len() == 1
             } else {
                 self.region(*heir)?.phase == Phase::Serving && self.may_succeed(home, *heir)
             };
@@ -210,6 +222,7 @@ impl ControlState {
         let lease_ms = if self.has_grantors() { self.region(home)?.lease_ms_max } else { self.failover.granted_ms() };
         let told: Vec<RegionId> =
             self.regions.values().filter(|other| self.tells_the_cut(home, other)).map(|other| other.id).collect();
+        let is_last_resort = self.is_last_resort(self.region(home)?);
         let region = self.region_mut(home)?;
         let Phase::CatchingUp { handover, successors, ready } = &mut region.phase else {
             return Err(ControlRefusal::Phase(home));
@@ -229,6 +242,7 @@ impl ControlState {
             region.unheard.extend(handover.unheard(world.into_iter()));
             region.cut.extend(handover.gaps(|other| told.contains(&other)));
             region.leave_strays(&handover, &successors);
+            region.diverged &= !is_last_resort;
             region.open(successors);
             self.last_change_of_hands = self.version + 1;
         }

@@ -9,6 +9,7 @@ use crate::{
     command::{Command, Op},
     ids::Key,
     query::Query,
+    request_routing::may_log_out,
     session::{Body, Fields, Incarnation, Record, Version},
 };
 use std::{
@@ -126,6 +127,13 @@ impl State {
         };
         for command in commands {
             self.each_needed(&command.key, &command.op, &mut need);
+            // A logout that leaves its session alive can overtake a backlog only with its fields.
+            command.op.each_step(&command.key, &mut |key, op| {
+                let logs_out = |record: Arc<Record>| may_log_out(op, &command.rules, &record, self.last_stamp);
+                if !self.is_alone() && !op.deletes() && self.records.get(key).is_some_and(logs_out) {
+                    need(key);
+                }
+            });
         }
         found.into_values().collect()
     }

@@ -1,5 +1,5 @@
 use super::*;
-use crate::control::{Admitted, ControlCommand, Step, Successors, samples::*};
+use crate::control::{Admitted, ControlCommand, Diagnosis, Step, Successors, samples::*};
 
 const WITNESS: RegionId = RegionId(9);
 
@@ -38,6 +38,21 @@ fn only_an_operator_makes_a_region_primary_that_is_behind() {
     hand_to(&mut state, EU, EU);
     gather(&mut state, NA, [EU]);
     hand_to(&mut state, NA, EU);
+}
+
+#[test]
+fn a_region_whose_successor_is_given_up_takes_its_sessions_back_unreconciled() {
+    let mut state = witnessed();
+    done(&mut state, lose(NA));
+    gather(&mut state, NA, [EU]);
+    hand_to(&mut state, NA, EU);
+    let (cause, diagnosis) = (Cause::Operator { force: true }, Diagnosis { failure: None, silent_ms: 0 });
+    done(&mut state, ControlCommand::FailOver { region: EU, cause, at: AT, diagnosis });
+    for home in [NA, EU] {
+        gather(&mut state, home, [NA]);
+        hand_to(&mut state, home, NA);
+        assert!(state.regions[&home].is_unsettled(EU) && !state.regions[&home].is_unsettled(NA));
+    }
 }
 
 #[test]

@@ -103,6 +103,22 @@ fn a_page_view_neither_sends_nor_stores_the_value_again() {
     assert_eq!(absorb(&mut follower_of(&source), T + 9, edit(&views)), Outcome::Count(0), "a logout has overtaken it");
 }
 
+#[test]
+fn a_logout_by_a_short_timeout_loads_the_fields_that_it_travels_with() {
+    let (mut state, expiry) = (follower_of(&State::new(SOURCE.region, 1)), Expiry::After { ms: 600_000 });
+    write(
+        &mut state,
+        Op::Set { value: [1; 1_000].into(), expiry, condition: Condition::Always, get: false, owner: None },
+    );
+    drop((state.take_unsaved(), state.saved()));
+    assert!(state.evict_fields(u64::MAX, 9) > 0);
+    let loaded = [30_000, 600_000].map(|ms| {
+        let op = Op::SetExpiry { expiry: Expiry::After { ms }, condition: Default::default() };
+        state.cold_for_commands([&Command::new(key("index"), crate::policy::Policy::default().rules(false), op)]).len()
+    });
+    assert_eq!(loaded, [1, 0]);
+}
+
 proptest! {
     #[test]
     fn ranks_select_what_sorting_would(
