@@ -16,7 +16,9 @@ const FORGOTTEN_WITHIN: Duration = Duration::from_secs(60);
 
 /// Takes one node of every region, all at once.
 pub async fn lose_nodes(regions: Arc<Regions>, mut rng: StdRng) {
-    sleep(Duration::from_millis(rng.random_range(0..NODES_LOST_WITHIN_MS))).await;
+    // After the faults have ended, nobody would bring the nodes back.
+    let latest = super::faults::lasting(&regions.plan).saturating_sub(Duration::from_millis(1));
+    sleep(Duration::from_millis(rng.random_range(0..NODES_LOST_WITHIN_MS)).min(latest)).await;
     for world in &regions.all {
         hold(world, rng.random_range(0..world.machines.len()));
         regions.history.ledger.count("nodes lost until all had failed back");

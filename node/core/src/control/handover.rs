@@ -244,6 +244,10 @@ impl ControlState {
             region.leave_strays(&handover, &successors);
             region.diverged &= !is_last_resort;
             region.open(successors);
+            // A forced failover of its successor may have cleared the mark.
+            if !named.contains(&home) && !self.is_behind(home) {
+                self.note_behind(home, Cause::Lost);
+            }
             self.last_change_of_hands = self.version + 1;
         }
         Ok(())

@@ -56,6 +56,20 @@ fn a_region_whose_successor_is_given_up_takes_its_sessions_back_unreconciled() {
 }
 
 #[test]
+fn a_region_is_behind_again_if_its_successor_returns_after_being_given_up() {
+    let mut state = witnessed();
+    done(&mut state, lose(NA));
+    gather(&mut state, NA, [EU]);
+    hand_to(&mut state, NA, EU);
+    done(&mut state, give_up(EU));
+    for home in [EU, NA] {
+        gather(&mut state, home, [NA, EU]);
+        hand_to(&mut state, home, EU);
+    }
+    assert!(state.is_behind(NA));
+}
+
+#[test]
 fn a_witness_joins_only_two_regions_in_its_role_and_with_its_disk() {
     for regions in [1, 3] {
         assert_eq!(refused(&mut world(regions), admit(WITNESS, "w", true)), WitnessRefusal::NeedsTwoRegions.into());
