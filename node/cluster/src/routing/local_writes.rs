@@ -110,6 +110,7 @@ fn attempt(view: &LeaderView<'_>, batch: &WriteBatch) -> Result<Attempt, WriteEr
     let obstacles = router.with_leases(&held, |table, state, now_ms| {
         let obstacles = obstacles(view, (table, state, now_ms), &needs);
         if obstacles.is_empty() {
+            table.note_writes(batch.keys(), |key| state.record(key).map(|record| record.home), now_ms);
             needs.keys().for_each(|key| table.set_proposed(key, true));
             transactions.iter().for_each(|keys| table.begin_transaction(keys));
             let live =

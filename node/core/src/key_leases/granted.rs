@@ -33,6 +33,8 @@ impl Grant {
 pub(super) struct Inherited {
     /// The home region of the sessions concerned; `None` for all keys.
     home: Option<RegionId>,
+    /// Keys of that home region that have been written since, and may have another one now.
+    written: BTreeSet<Key>,
     regions: BTreeSet<RegionId>,
     until_ms: u64,
     serial: u64,
@@ -41,6 +43,11 @@ pub(super) struct Inherited {
 impl Inherited {
     pub fn is_open(&self, now_ms: u64) -> bool {
         now_ms < self.until_ms && !self.regions.is_empty()
+    }
+
+    fn recalls(&self) -> impl Iterator<Item = Recall> {
+        let Self { until_ms, serial, .. } = *self;
+        self.regions.iter().map(move |&region| Recall { region, key: None, until_ms, serial })
     }
 }
 
@@ -98,19 +105,27 @@ impl KeyLeases {
     ) -> Vec<Recall> {
         let known = self
             .recalls(key, now_ms, |holder, version| Some(holder) != caller && version.is_some_and(|of| of != current));
+        let has_left = |all: &&Inherited| all.is_open(now_ms) && all.home != Some(home) && all.written.contains(key);
         known
             .filter(|_| !self.plants.has(Bug::LeasesAreNotRecalled))
             .chain(self.inherited(Some(home), now_ms))
+            .chain(self.inherited.iter().filter(has_left).flat_map(Inherited::recalls))
             .collect()
+    }
+
+    /// Call this before a write of `keys` is proposed. A successor that creates a session again gives it its own home region, but
+    /// the leases on the key are still those of the former one, which `home_of` returns.
+    pub fn note_writes(&mut self, keys: &[Key], home_of: impl Fn(&Key) -> Option<RegionId>, now_ms: u64) {
+        for all in self.inherited.iter_mut().filter(|all| all.home.is_some() && all.is_open(now_ms)) {
+            all.written.extend(keys.iter().filter(|key| home_of(key) == all.home).cloned());
+        }
     }
 
     /// The leases that a predecessor may have granted on any key, or on a session of this `home`.
     pub fn inherited(&self, home: Option<RegionId>, now_ms: u64) -> impl Iterator<Item = Recall> {
         let open =
             self.inherited.iter().filter(move |all| all.is_open(now_ms) && (all.home.is_none() || all.home == home));
-        open.flat_map(|Inherited { regions, until_ms, serial, .. }| {
-            regions.iter().map(|region| Recall { region: *region, key: None, until_ms: *until_ms, serial: *serial })
-        })
+        open.flat_map(Inherited::recalls)
     }
 
     /// A home region that was its own last primary has no leases on its sessions, so its successor need not wait for it.
@@ -198,7 +213,7 @@ impl KeyLeases {
     pub(super) fn inherit(&mut self, home: Option<RegionId>, regions: BTreeSet<RegionId>, now_ms: u64) {
         if !self.plants.has(Bug::LeasesAreNotInherited) {
             let (until_ms, serial) = (now_ms + assumed_ms(LEASE_MS), self.next_serial());
-            self.inherited.push(Inherited { home, regions, until_ms, serial });
+            self.inherited.push(Inherited { home, written: BTreeSet::new(), regions, until_ms, serial });
         }
     }
 

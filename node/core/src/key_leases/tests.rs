@@ -47,6 +47,15 @@ fn a_takeover_recalls_leases_only_for_the_sessions_taken_over() {
 }
 
 #[test]
+fn a_key_that_a_successor_creates_again_has_the_leases_of_its_former_home() {
+    let mut table = table();
+    table.observe(TENURE, &[(NA, Right::acting(1)), (APAC, Right::acting(2))].into(), T);
+    table.note_writes(&[key(0), key(1)], |written| (*written == key(0)).then_some(APAC), T);
+    let recalls = |number| table.outdated(&key(number), (NA, version(2)), None, T).len();
+    assert_eq!([0, 1].map(recalls), [2, 0], "a new login does not wait");
+}
+
+#[test]
 fn the_first_move_to_a_region_recalls_nothing() {
     let mut table = table();
     table.observe(TENURE, &[(NA, Right::acting(1)), (APAC, Right::default())].into(), T);
