@@ -161,8 +161,9 @@ impl State {
                 absorbed.piece.edits().for_each(|(key, _)| need(key));
                 for (key, record) in absorbed.piece.records() {
                     // What the record replaces may go to the journal or to the outbox.
-                    let is_kept =
-                        self.taken_away(key, record).is_some() || self.may_go_to_outbox(key, &absorbed.unreconciled);
+                    let is_kept = self.taken_away(key, record).is_some()
+                        || self.may_be_rival(key, record)
+                        || self.may_go_to_outbox(key, &absorbed.unreconciled);
                     if self.slots.aside.contains_key(key) || is_kept {
                         need(key);
                     }

@@ -7,8 +7,10 @@
 //! home's primary. They are replaced only by sessions that have moved on, by new sessions under the same id, or when the
 //! region has to take over before it could reconcile. A shard with an outbox is not settled, so its slots do not move
 //! and its residency rule does not change.
+//!
+//! During a handover it also keeps the losers of races for an id, until it is known whether this shard takes over.
 
-use super::{State, apply_context::ApplyContext};
+use super::{Edition, JOURNAL, State, apply_context::ApplyContext};
 use crate::{
     Bug,
     change_feed::FeedBounds,
@@ -29,6 +31,11 @@ impl State {
             [record.home, self.written_for(key, record)].iter().any(|home| unreconciled.contains_key(home))
         };
         !unreconciled.is_empty() && self.records.get(key).as_ref().is_some_and(is_listed)
+    }
+
+    /// Whether `record` and the one under `key` may have been created in two regions that did not know of each other's.
+    pub(super) fn may_be_rival(&self, key: &Key, record: &Record) -> bool {
+        self.records.get(key).is_some_and(|known| known.home != record.home && known.incarnation != record.incarnation)
     }
 
     /// The record under `key` and the home region that it was written for, if it may be an unreconciled write.
@@ -86,10 +93,42 @@ impl ApplyContext<'_> {
         }
     }
 
+    /// Keeps the earlier of two sessions under one id while its home region is being handed over. Only primaries log conflicts,
+    /// and the winner's may be changing too.
+    pub(super) fn keep_race_loser(
+        &mut self,
+        from: RegionId,
+        (key, received): (&Key, &Record),
+        unreconciled: &BTreeMap<RegionId, Stamp>,
+    ) {
+        let state = &mut *self.state;
+        if state.edition < Edition::Format14 || state.rights.keys().all(|home| !state.lacks(*home)) {
+            return;
+        }
+        let Some(known) = state.records.get(key).filter(|_| state.may_be_rival(key, received)) else { return };
+        let (loser, winner) =
+            if known.incarnation < received.incarnation { (&*known, received) } else { (received, &*known) };
+        // Where a tombstone has moved, the earlier session had ended.
+        let is_race = loser.is_live(self.stamp) && winner.version.home_epoch == 0 && key.namespace() != JOURNAL;
+        let is_unlogged =
+            state.lacks(loser.home) && !unreconciled.contains_key(&loser.home) && !state.is_primary_of(key, winner);
+        let may_keep = state.takes(from, key, received)
+            && state.may_hold(key, loser)
+            && !state.is_erased(key.namespace(), loser.owner.as_deref());
+        if is_race && is_unlogged && may_keep {
+            state.outbox.entry(loser.home).or_default().entry(key.clone()).or_insert_with(|| loser.clone());
+        }
+    }
+
     /// Moves the outbox of a home region to the journal. A shard that takes over has nobody to reconcile it with.
     pub(super) fn journal_outbox(&mut self, home: RegionId) {
         for (key, lost) in self.state.outbox.remove(&home).unwrap_or_default() {
-            if let Some(current) = self.state.records.get(&key) {
+            let Some(current) = self.state.records.get(&key) else { continue };
+            let has_raced = lost.home != current.home && lost.incarnation < current.incarnation;
+            if has_raced && lost.is_live(self.stamp) && self.state.edition >= Edition::Format14 {
+                // The same entry as the winner's primary may have made.
+                self.journal_race(home, &key, &lost, &current);
+            } else {
                 self.journal_replaced(home, &key, &lost, &current);
             }
         }

@@ -310,6 +310,7 @@ impl ApplyContext<'_> {
             record.version.epoch = record.version.epoch.max(self.state.promised(record.home));
         }
         self.note_loser(from, key, &record);
+        self.keep_race_loser(from, (key, &record), unreconciled);
         self.supersede_stale_expiry(key, &record);
         let Some((record, event)) = self.state.result_of_applying(self.stamp, from, key, &record) else { return false };
         self.keep_unreconciled(key, &record, unreconciled);

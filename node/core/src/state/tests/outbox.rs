@@ -1,7 +1,7 @@
 //! Unreconciled writes survive whatever replaces them, and no record has to be refused for their sake.
 
 use super::{
-    rights::{AP, EU, NA, changes, copy, does, fenced, held, parted_acting, promise, tell},
+    rights::{AP, EU, NA, changes, copy, does, fenced, held, parted_acting, promise, tell, together},
     *,
 };
 use crate::{
@@ -113,6 +113,27 @@ fn a_region_that_takes_over_logs_its_outbox_as_conflicts() {
     tell_unreconciled(&mut na, T + 4, changes(0, &effects));
     run(&mut na, T + 8, "any", Op::Assume { home: NA, epoch: 5 });
     assert_eq!((losers(&na), na.meta().outbox), (vec![b"late".to_vec()], [].into()));
+}
+
+#[test]
+fn a_successor_logs_the_loser_of_a_race_between_two_lost_regions() {
+    for (order, takes_over) in [([0, 1], true), ([1, 0], true), ([0, 1], false)] {
+        let [mut na, mut eu, mut ap] = together();
+        does(&mut na, T + 1, "a", set("earlier", Expiry::Default));
+        does(&mut ap, T + 2, "a", set("later", Expiry::Default));
+        let lost = [(&na, NA, 5), (&ap, AP, 6)];
+        for (_, home, epoch) in lost {
+            run(&mut eu, T + 3, "any", promise(home, epoch));
+        }
+        for (state, home, epoch) in order.map(|number: usize| lost[number]) {
+            tell(&mut eu, home, [].into(), held(state, home, epoch, T + 1));
+        }
+        let end = if takes_over { Op::Assume { home: NA, epoch: 5 } } else { Op::CaughtUp { home: NA, epoch: 5 } };
+        run(&mut eu, T + 4, "any", end);
+        assert_eq!(value(&eu, T + 4, "a").as_deref(), Some("later"));
+        assert_eq!(losers(&eu), Vec::from_iter(takes_over.then_some(b"earlier")), "{order:?}");
+        assert_eq!(eu.meta().outbox, [].into());
+    }
 }
 
 #[test]
