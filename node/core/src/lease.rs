@@ -45,8 +45,10 @@ pub const LEASE_MS_MAX: u64 = 600_000;
 pub const LEASE_MS_DEFAULT: u64 = 3_000;
 
 /// How often a node renews its leases with the grantors. A pause that is this much shorter than the lease is harmless.
+///
+/// Renewals also probe the links, so a longer lease does not make them rarer: a silent region would be noticed later.
 pub fn renewal_ms(lease_ms: u64) -> u64 {
-    (lease_ms / 8).clamp(250, 1_000)
+    (lease_ms.min(LEASE_MS_DEFAULT) / 8).max(250)
 }
 
 /// A lease lasts at least this many round trips between the regions that are farthest apart: renewing one takes two, and

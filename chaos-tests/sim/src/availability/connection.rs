@@ -48,7 +48,11 @@ impl Connection {
 
     /// A connection for all users of an application.
     pub fn multiplexed(run: &Arc<Run>, region: usize) -> Self {
-        Self { is_multiplexed: true, ..Self::new(run, region) }
+        Self::new(run, region).into_multiplexed()
+    }
+
+    pub fn into_multiplexed(self) -> Self {
+        Self { is_multiplexed: true, ..self }
     }
 
     /// Sends a command whose words have no spaces. See [`Self::send_words`].

@@ -39,6 +39,26 @@ async fn requests_wait_through_a_long_lease() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_long_lease_does_not_hold_up_shared_connections_for_longer() {
+    let blocked_for = async |run: &Arc<Run>, node: Node| {
+        let shared = Connection::to(run, node).into_multiplexed();
+        run.until(run.scenario.fault_at).await;
+        let first = shared.send(Operation::Lookup, Home::Anywhere, "GET a");
+        sleep(Duration::from_millis(100)).await;
+        futures::join!(shared.send(Operation::Lookup, Home::Anywhere, "GET b"), first);
+        run.now() - run.scenario.fault_at
+    };
+    let configure =
+        |scenario: &mut Scenario| (scenario.lease, scenario.delay) = (seconds(10), Duration::from_millis(80));
+    play_script(Fault::BriefPartition, configure, async |run| {
+        let others = Node::all().filter(|node| node.region != run.scenario.victim.region);
+        let times = join_all(others.map(|node| blocked_for(run, node))).await;
+        assert!(times.iter().all(|time| *time < Duration::from_millis(1_400)), "{times:?}");
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_isolated_node_leaves_service_until_it_has_peers_again() {
     let readiness = async |run: &Run| {
         for (second, isolated) in [(2, vec![run.scenario.victim]), (14, vec![run.scenario.victim]), (18, vec![])] {

@@ -96,7 +96,7 @@ mod tests {
             [500, 1_000, 8_999, 9_000].map(|ms| after(3_000, ms)),
             [Connected, Interrupted, Interrupted, Isolated]
         );
-        assert_eq!([1_200, 29_999, 30_000].map(|ms| after(30_000, ms)), [Connected, Interrupted, Isolated]);
+        assert_eq!([500, 29_999, 30_000].map(|ms| after(30_000, ms)), [Connected, Interrupted, Isolated]);
         assert_eq!(MajorityContact::default().connectivity(3_000, 0), Isolated, "it has started during an outage");
     }
 
