@@ -204,6 +204,7 @@ impl Client {
     ) -> Result<Q::Answer, (Error, Meaning)> {
         let Inner { nodes, options, .. } = &*self.inner;
         let (mut last, mut patience) = (String::new(), Patience { left: self.asked_last.clone(), put_off: None });
+        let mut is_told_to_stay = false;
         loop {
             self.refresh_if_old();
             let left = deadline.saturating_sub(boot_time());
@@ -213,6 +214,7 @@ impl Client {
             let none = || (unavailable(options.deadline, 0, &last), Meaning::Plain);
             let address = &nodes.first(slot, &patience.left).ok_or_else(none)?;
             *tries += 1;
+            let (began, was_told_to_stay) = (boot_time(), std::mem::take(&mut is_told_to_stay));
             let trouble = match self.try_at(address, &message, try_time.min(left)).await {
                 Ok(answer) => {
                     nodes.on_answer(address);
@@ -225,12 +227,16 @@ impl Client {
                     nodes.on_word(address);
                     return Err((error, meaning));
                 }
+                // A node that reconnects is busy. One late answer is no reason to read an older copy in another region.
+                Err(Tried::Trouble(Trouble::Unreachable, _)) if was_told_to_stay && boot_time() >= began + try_time => {
+                    continue;
+                }
                 Err(Tried::Trouble(trouble, text)) => {
                     last = format!("{address}: {text}");
                     trouble
                 }
                 Err(Tried::Reconnecting(trouble, text)) => {
-                    (last, patience.put_off) = (format!("{address}: {text}"), None);
+                    (last, patience.put_off, is_told_to_stay) = (format!("{address}: {text}"), None, true);
                     trouble
                 }
             };

@@ -21,6 +21,9 @@ use std::{sync::Arc, time::Duration};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
+/// How long before a call's deadline a node that is cut off advises its client to stay.
+const ADVICE_MARGIN_MAX: Duration = Duration::from_millis(400);
+
 /// The `Sessions` service of one node.
 #[derive(Clone)]
 pub struct SessionsService {
@@ -73,7 +76,13 @@ impl SessionsService {
         let entered: Authenticated = let_in(request.extensions_mut())?;
         let call = C::try_from(request.into_inner()).map_err(Failure::from)?;
         let scope = entered.scope()?;
-        let answer = entered.in_time(ask(&self.api, &scope, call)).await;
+        let (mut work, left) = (ask(&self.api, &scope, call), entered.time_left());
+        let answer = match tokio::time::timeout(left - ADVICE_MARGIN_MAX.min(left / 6), &mut work).await {
+            Ok(answer) => answer,
+            // A client that times out before it is told to stay takes this node for dead, and reads an older copy in another region.
+            Err(_) if self.api.is_reconnecting() => Err(Failure::Deadline),
+            Err(_) => entered.in_time(work).await,
+        };
         Ok(Response::new(answer.map_err(|failure| self.api.with_retry_advice(failure))?.into()))
     }
 

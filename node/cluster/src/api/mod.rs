@@ -73,9 +73,14 @@ impl Api {
         (self.backend.topology(), self.backend.now_ms())
     }
 
-    /// Advises a client to retry in this region while that is only briefly cut off.
+    /// Whether this region is briefly cut off, or has just been.
+    pub fn is_reconnecting(&self) -> bool {
+        self.backend.connectivity().is_reconnecting()
+    }
+
+    /// Advises a client to retry in this region meanwhile.
     pub fn with_retry_advice(&self, failure: Failure) -> Failure {
-        let should_stay = self.backend.connectivity().is_reconnecting() && failure.detail().retryable;
+        let should_stay = self.is_reconnecting() && failure.detail().retryable;
         if should_stay { Failure::Reconnecting(Box::new(failure)) } else { failure }
     }
 
