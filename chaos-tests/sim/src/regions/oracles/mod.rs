@@ -69,8 +69,10 @@ impl Evidence<'_> {
     pub fn may_be_lost(&self, command: &Command) -> bool {
         let Some(applied) = self.reference.effective(command) else { return false };
         let is_logout = command.op == Op::Destroy && applied.outcome == Outcome::Count(1);
-        let is_confirmed =
-            |change: &Change| Some(change.rank()) == applied.rank && self.confirms_logout(&command.key, change);
+        // Reconciliation repeats the delete in another region, which has acknowledged nothing.
+        let is_confirmed = |change: &Change| {
+            !change.settled && Some(change.rank()) == applied.rank && self.confirms_logout(&command.key, change)
+        };
         let is_durable = self.regions.plan.waits_for_others()
             || is_logout && self.reference.history(&command.key).iter().any(is_confirmed);
         !is_durable && applied.by.as_ref().is_some_and(|by| self.reference.hands.is_cut(by))

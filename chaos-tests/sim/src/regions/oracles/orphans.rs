@@ -60,7 +60,13 @@ fn check_return(
     };
     let last = settled.values().max_by_key(|settlement| settlement.at);
     let is_last_round = last.is_some_and(|last| sum_of(last.request.0) == *reported);
-    if sum != *reported && !is_first_round && !is_last_round {
+    // A request can have a move reconciled that the successor has committed too. If the new home region then sends that very record,
+    // the round no longer finds it.
+    let moves = settled.values().filter(|settlement| settlement.mine.iter().all(|(_, rank)| rank.1.home_epoch > 0));
+    let known_moves: u64 = moves.map(|settlement| settlement.tally.already_applied).sum();
+    let lacks_known_moves =
+        (1..=known_moves).any(|already_applied| add(*reported, Tally { already_applied, ..Tally::default() }) == sum);
+    if sum != *reported && !is_first_round && !is_last_round && !lacks_known_moves {
         let (by, home) = (by.0, home.0);
         findings.report(format!(
             "region {by} reports {reported:?} of region {home} for epoch {epoch}, settled were {sum:?}"
