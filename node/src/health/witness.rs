@@ -19,8 +19,11 @@ pub fn unfit_successor<'a>(world: &'a Regions, lost: &str) -> Option<&'a String>
 }
 
 pub fn finding(asked: &SeenRegion, world: &Regions) -> Option<Finding> {
-    let witness = world.witness.as_ref().filter(|_| world.control.is_some())?;
+    let witness = world.witness.as_ref()?;
     let name = &witness.region;
+    if world.control.is_none() {
+        return last_region(asked, world, name);
+    }
     if !votes(world, witness) {
         let problem = format!(
             "The witness {name} is not voting: if a region fails now, the other one stops too. Start it, or retire it if it is lost."
@@ -33,4 +36,16 @@ pub fn finding(asked: &SeenRegion, world: &Regions) -> Option<Finding> {
     let behind = witness.behind.iter().find(is_serving)?;
     let problem = format!("{behind} may lack logouts, so it would not take over automatically until it has caught up.");
     Some(kinds::UNGUARDED.warning(behind, problem, remedy::sojourn("region status --watch", asked)))
+}
+
+/// The region that has taken over depends on the witness for its majority.
+fn last_region(asked: &SeenRegion, world: &Regions, witness: &str) -> Option<Finding> {
+    let (here, mut regions) = (asked.name(), world.regions.iter());
+    let lost = &regions.find(|region| region.phase == "open" && region.region != here)?.region;
+    let problem = format!(
+        "{lost} is failed over, so {here} needs the witness {witness} and all of its own voters for a majority. Bring a site back, or \
+         confirm that {lost} is down and force {here} to go on alone."
+    );
+    let force = remedy::sojourn(&format!("region failover {} --force", remedy::word(lost)), asked);
+    Some(kinds::REGION_UNHEARD.warning(witness, problem, force))
 }

@@ -34,6 +34,11 @@ fn a_witness_makes_failover_automatic_and_holds_no_session() -> anyhow::Result<(
     assert_eq!(cluster.served_at(na(0), "DEL private-kept"), ":1");
     assert_eq!(cluster.get("/v1/regions")["witness"]["behind"][0], "eu");
     cluster.run(&["region", "retire", "tie"]).reports(1, &["a region is down"]);
+    cluster.regions_mut()[2].kill(0)?;
+    until("the way out is named", || {
+        cluster.get("/v1/status")["findings"].to_string().contains("needs the witness tie")
+    });
+    cluster.regions_mut()[2].start_node(0)?;
 
     cluster.regions_mut()[1].start_node(0)?;
     until("eu is back", || cluster.get("/v1/regions")["regions"][1]["phase"] != "open");
