@@ -20,6 +20,9 @@ pub struct FaultsArgs {
     /// Nodes per region.
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u8).range(1..=9))]
     pub(super) nodes: u8,
+    /// Give the second and third region only so many nodes, and put each fault into the first. That needs less CPU.
+    #[arg(long, requires = "row", conflicts_with_all = ["random", "witness"], value_parser = value_parser!(u8).range(1..=9))]
+    pub(super) other_nodes: Option<u8>,
     /// Use two regions and a witness, and run each row at each of the three sites.
     #[arg(long, requires = "row", conflicts_with = "random")]
     pub(super) witness: bool,
@@ -68,6 +71,11 @@ pub struct FaultsArgs {
 }
 
 impl FaultsArgs {
+    /// The nodes of the first region, and of each other one.
+    pub(super) fn sizes(&self) -> (usize, usize) {
+        (self.nodes.into(), self.other_nodes.map_or(self.nodes, |other| other.min(self.nodes)).into())
+    }
+
     /// The drills of a round, counted from 0.
     pub(super) fn round(
         &self,
@@ -83,6 +91,9 @@ impl FaultsArgs {
         };
         if self.witness {
             drills = drills.iter().flat_map(Drill::at_each_site).collect();
+        }
+        if self.other_nodes.is_some() {
+            drills.iter_mut().for_each(Drill::move_to_first_region);
         }
         ensure!(round > 0 || !drills.is_empty(), "no row matches: see --list");
         if round > 0 && self.random.is_none() {

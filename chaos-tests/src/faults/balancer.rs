@@ -84,7 +84,7 @@ impl Balancer {
     pub async fn connect(&self, region: usize) -> anyhow::Result<Connection> {
         let mut hosts = self.in_rotation(region);
         if hosts.is_empty() {
-            hosts.extend(Host::of(region, self.operator.0.nodes));
+            hosts.extend(self.operator.0.hosts_of(region));
         }
         hosts.shuffle(&mut rand::rng());
         for host in hosts {
@@ -110,7 +110,7 @@ impl Balancer {
     }
 
     fn in_rotation(&self, region: usize) -> Vec<Host> {
-        Host::of(region, self.operator.0.nodes).filter(|host| !self.down.lock().contains(host)).collect()
+        self.operator.0.hosts_of(region).filter(|host| !self.down.lock().contains(host)).collect()
     }
 }
 

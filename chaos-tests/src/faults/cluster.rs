@@ -152,7 +152,7 @@ impl Cluster {
             format!("{}:{member}={}/{resp}/{grpc}/{http}", member.node + 1, network.peer_address(member))
         });
         let regions = REGIONS[..network.regions].iter().enumerate().map(|(region, name)| {
-            let peers = Vec::from_iter(Host::of(region, network.nodes).map(|peer| network.peer_address(peer)));
+            let peers = Vec::from_iter(network.hosts_of(region).map(|peer| network.peer_address(peer)));
             format!("{region}:{name}={}", peers.join("/"))
         });
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
@@ -163,7 +163,7 @@ impl Cluster {
             ("node.id", (host.node + 1).to_string()),
             // Earlier releases ignore these two.
             ("region.witness", (network.witness() == Some(host)).to_string()),
-            ("node.zone", format!("zone-{}", host.zone(network.nodes))),
+            ("node.zone", format!("zone-{}", host.zone(network.hosts_of(host.region).count()))),
             ("node.data_dir", path(&format!("{host}/data"))),
             ("node.threads", (cores / self.hosts().len()).max(1).to_string()),
             ("listen.grpc", listen(Port::Grpc)),

@@ -165,7 +165,7 @@ async fn connect(
         None => Transport::Emulated(Proxies::start().await?),
     };
     let regions = topology::REGIONS.len() - usize::from(args.witness);
-    Ok(Network::new(transport, dns, (regions, nodes), Duration::from_millis(args.delay_ms)))
+    Ok(Network::new(transport, dns, regions, args.sizes(), Duration::from_millis(args.delay_ms)))
 }
 
 /// A signal drops the work, which kills its nodes and removes their files.
@@ -184,12 +184,14 @@ fn describe_setup(args: &FaultsArgs, seed: u64, no_namespaces: Option<&anyhow::E
             "EMULATED links, without packet loss or TCP backoff ({why:#}). Real TCP needs root, `ip` and /dev/net/tun."
         )
     });
-    let FaultsArgs { nodes, delay_ms, rate, .. } = args;
+    let FaultsArgs { delay_ms, rate, .. } = args;
     let data = if has_mounts { "in memory" } else { "on disk" };
-    let regions = if args.witness { "A witness and 2" } else { "3" };
-    format!(
-        "{network}\n{regions} x {nodes} nodes, {delay_ms} ms one way, data {data}, {rate} pages/s per region, seed {seed}."
-    )
+    let layout = match args.sizes() {
+        (nodes, _) if args.witness => format!("A witness and 2 x {nodes}"),
+        (nodes, others) if others < nodes => format!("{nodes} and 2 x {others}"),
+        (nodes, _) => format!("3 x {nodes}"),
+    };
+    format!("{network}\n{layout} nodes, {delay_ms} ms one way, data {data}, {rate} pages/s per region, seed {seed}.")
 }
 
 fn resolve(program: &Path) -> anyhow::Result<PathBuf> {

@@ -98,7 +98,7 @@ impl Operator {
         let leased = items(&status["regions"]).iter().filter(|region| region["leased"] == true).count();
         ensure!(leased == self.0.regions, "only {leased} regions have a lease");
         // Releases without automatic failback have one voter per region.
-        let has_all_voters = status["regions"][0].get("failback_after_ms").is_some() && self.0.nodes >= 3;
+        let has_all_voters = status["regions"][0].get("failback_after_ms").is_some() && self.0.other_nodes >= 3;
         let voters = items(&status["control"]["voters"]).len();
         ensure!(
             voters >= REGIONS.len() + if has_all_voters { 2 * self.0.regions } else { 0 },

@@ -82,6 +82,13 @@ impl Drill {
         (0..WITNESS.region + usize::from(self.steps.iter().all(hits_site))).map(at_site).collect()
     }
 
+    pub fn move_to_first_region(&mut self) {
+        self.target = Target::ShardLeader;
+        for Step { at, .. } in &mut self.steps {
+            *at = Place { host: Host { region: 0, ..at.host }, other: at.other.max(1) };
+        }
+    }
+
     pub fn has(&self, fault: Fault) -> bool {
         self.steps.iter().any(|step| step.fault == fault)
     }

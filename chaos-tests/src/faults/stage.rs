@@ -162,14 +162,14 @@ async fn recover(Injector { operator, balancer, recorder, .. }: &Injector<'_>) -
 
 /// Records readiness and epochs until the result is dropped.
 fn watch(operator: &Operator, balancer: &Arc<Balancer>, recorder: &Recorder) -> JoinSet<()> {
-    let (mut tasks, nodes) = (JoinSet::new(), operator.0.nodes);
+    let mut tasks = JoinSet::new();
     for host in operator.0.hosts() {
         tasks.spawn(balancer.clone().watch(host, recorder.clone()));
     }
     for region in 0..operator.0.regions {
         let (operator, recorder) = (operator.clone(), recorder.clone());
         tasks.spawn(async move {
-            for node in (0..nodes).cycle() {
+            for node in (0..operator.0.hosts_of(region).count()).cycle() {
                 let _node_is_down = record_epochs(&operator, Host { region, node }, &recorder).await;
                 sleep(Duration::from_secs(1)).await;
             }

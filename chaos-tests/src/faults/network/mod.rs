@@ -40,8 +40,10 @@ pub enum Transport {
 pub struct Network {
     pub transport: Transport,
     pub dns: Option<Dns>,
-    /// Per region.
+    /// In a region that faults hit.
     pub nodes: usize,
+    /// In the regions after the first.
+    pub other_nodes: usize,
     /// How many regions have users. If only two, the third site is a witness.
     pub regions: usize,
     /// Between regions, one way.
@@ -57,13 +59,23 @@ pub fn wan_paths() -> impl Iterator<Item = Path> {
 }
 
 impl Network {
-    pub fn new(transport: Transport, dns: Option<Dns>, (regions, nodes): (usize, usize), delay: Duration) -> Self {
-        Self { transport, dns, nodes, regions, delay, impairments: Mutex::default() }
+    pub fn new(
+        transport: Transport,
+        dns: Option<Dns>,
+        regions: usize,
+        (nodes, other_nodes): (usize, usize),
+        delay: Duration,
+    ) -> Self {
+        Self { transport, dns, nodes, other_nodes, regions, delay, impairments: Mutex::default() }
     }
 
     /// The nodes that serve users.
     pub fn hosts(&self) -> impl Iterator<Item = Host> + use<> {
-        Host::all(self.nodes).take(self.regions * self.nodes)
+        Vec::from_iter((0..self.regions).flat_map(|region| self.hosts_of(region))).into_iter()
+    }
+
+    pub fn hosts_of(&self, region: usize) -> impl Iterator<Item = Host> + use<> {
+        Host::of(region, if region == 0 { self.nodes } else { self.other_nodes })
     }
 
     pub fn witness(&self) -> Option<Host> {
