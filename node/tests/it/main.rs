@@ -31,6 +31,7 @@ mod openapi;
 mod operate;
 mod ordinary_input;
 mod packages;
+mod planned_failover;
 mod process;
 mod refuse;
 mod region_faults;
