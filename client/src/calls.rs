@@ -236,6 +236,7 @@ impl Client {
                     trouble
                 }
                 Err(Tried::Reconnecting(trouble, text)) => {
+                    nodes.on_told_to_stay(address);
                     (last, patience.put_off, is_told_to_stay) = (format!("{address}: {text}"), None, true);
                     trouble
                 }

@@ -25,6 +25,9 @@ use tonic::{
 /// How long a region is put last after another one did what it did not do.
 const PUT_OFF_FOR: Duration = Duration::from_secs(10);
 
+/// How long a region stays first after it has asked for that, whatever its round trip.
+const STAY_FOR: Duration = Duration::from_secs(10);
+
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const PING_EVERY: Duration = Duration::from_secs(10);
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
@@ -91,7 +94,8 @@ impl State {
     fn ranked(&self) -> impl Iterator<Item = &Region> {
         let standing =
             |region: &Region| Standing { is_away: region.is_away(&self.answering), round_trip: region.round_trip };
-        let ranked = rank(&self.regions.iter().map(standing).collect::<Vec<_>>());
+        let mut ranked = rank(&self.regions.iter().map(standing).collect::<Vec<_>>());
+        ranked.sort_by_key(|at| !self.regions[*at].keeps_clients(&self.answering));
         ranked.into_iter().map(|at| &self.regions[at]).filter(|region| region.is_met)
     }
 }
@@ -230,6 +234,17 @@ impl Nodes {
     /// Notes that a node said something, even if it was a refusal.
     pub fn on_word(&self, address: &str) {
         self.state.lock().answering.on_word(address);
+    }
+
+    /// Notes that this node's region is reconnecting and has writes that others lack. It is busy then, and may seem farther than they.
+    pub fn on_told_to_stay(&self, address: &str) {
+        let State { regions, answering, .. } = &mut *self.state.lock();
+        // When all links are down, every region says so.
+        if !regions.iter().any(|other| !other.has(address) && other.keeps_clients(answering))
+            && let Some(region) = regions.iter_mut().find(|region| region.has(address))
+        {
+            region.stay_until = Some(Instant::now() + STAY_FOR);
+        }
     }
 
     /// Notes that a leader in the region of this node has changed, so that the topology is refreshed. A region that is
@@ -395,6 +410,20 @@ mod tests {
         assert_eq!((first(&nodes), nodes.region()), ("eu".into(), Some("eu".into())));
         nodes.on_answer("na1");
         assert_eq!((&*nodes.order(None, &[])[0], &*nodes.order(None, &[])[4]), ("na1", "na2"));
+    }
+
+    #[test]
+    fn a_reconnecting_region_stays_first_while_it_answers_however_slowly() {
+        let first_after_slow_answers = |nodes: &Nodes| {
+            (0..50).for_each(|_| learn(nodes, "na", 500));
+            first(nodes)
+        };
+        assert_eq!(first_after_slow_answers(&known()), "eu");
+        let nodes = known();
+        ["na1", "eu1"].iter().for_each(|node| nodes.on_told_to_stay(node));
+        assert_eq!(first_after_slow_answers(&nodes), "na");
+        ["na1", "na2"].iter().for_each(|node| nodes.on_silence(node));
+        assert_eq!(first(&nodes), "eu");
     }
 
     #[test]

@@ -29,6 +29,8 @@ pub(crate) struct Region {
     pub is_met: bool,
     pub round_trip: Option<Duration>,
     pub put_off_until: Option<Instant>,
+    /// Until when it comes first, because it is reconnecting to the others.
+    pub stay_until: Option<Instant>,
     pub contact: Contact,
 }
 
@@ -94,6 +96,10 @@ impl Region {
         let mut known = self.map.addresses().chain(self.entrances.iter().map(String::as_str));
         let is_put_off = self.put_off_until.is_some_and(|until| Instant::now() < until);
         !self.is_met || is_put_off || !known.any(|address| answering.is_heard(address))
+    }
+
+    pub fn keeps_clients(&self, answering: &Answering) -> bool {
+        self.stay_until.is_some_and(|until| Instant::now() < until) && !self.is_away(answering)
     }
 
     /// How long to wait before it is asked for its topology again.
