@@ -44,6 +44,15 @@ pub struct Residency {
     pub key: u128,
 }
 
+/// Which regions may hold a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reach {
+    Everywhere,
+    /// Those in the area of its home region.
+    Area,
+    Nowhere,
+}
+
 impl Residency {
     /// Whether two regions are in one area.
     pub fn is_same_area(&self, one: RegionId, other: RegionId) -> bool {
@@ -62,13 +71,30 @@ impl Residency {
 
     /// Whether a record, live or ended, belongs to another area than that of `region`.
     pub fn is_abroad(&self, region: RegionId, key: &Key, record: &Record) -> bool {
+        self.is_pinned(key, record) && !self.is_same_area(region, record.home)
+    }
+
+    fn is_pinned(&self, key: &Key, record: &Record) -> bool {
         let about = || (key.namespace() == JOURNAL).then(|| journaled_namespace(record)).flatten();
-        !self.allows(region, key.namespace(), record.home) && about().is_none_or(|about| self.stays(about))
+        self.stays(key.namespace()) && about().is_none_or(|about| self.stays(about))
+    }
+
+    pub(crate) fn reach(&self, key: &Key, record: &Record) -> Reach {
+        match self.version > 0 && record.life == Life::Live {
+            true if is_outline(record) => Reach::Nowhere,
+            true if self.is_pinned(key, record) => Reach::Area,
+            _ => Reach::Everywhere,
+        }
+    }
+
+    /// Whether `region` may hold the records with this home region and reach.
+    pub(crate) fn reaches(&self, region: RegionId, home: RegionId, reach: Reach) -> bool {
+        reach == Reach::Everywhere || reach == Reach::Area && self.is_same_area(region, home)
     }
 
     /// Whether `region` may hold a record, and so answer from it and order its writes.
     pub fn may_hold(&self, region: RegionId, key: &Key, record: &Record) -> bool {
-        self.version == 0 || record.life != Life::Live || !(is_outline(record) || self.is_abroad(region, key, record))
+        self.reaches(region, record.home, self.reach(key, record))
     }
 
     /// Whether `from` sends a record to `to`. The area that a session has left has to learn where it went.

@@ -2,26 +2,21 @@
 
 use super::{HomeEpochs, State};
 use crate::{
-    digest::{self, SlotDigest},
-    ids::{Key, NamespaceId, RegionId, Slot, position},
-    session::{Life, Record},
+    digest::SlotDigest,
+    ids::{RegionId, Slot},
 };
-use std::{collections::BTreeMap, sync::Arc};
 
 impl State {
     /// Digests of the sessions whose writes this shard orders, for the slots from `first` to `last`. Slots that never
     /// had a session are left out, and so are sessions that region `to` may not hold.
     pub fn digests(&self, to: RegionId, first: Slot, last: Slot) -> Vec<SlotDigest> {
-        let known = self.sequences.range(first.number()..=last.number());
-        let mut digests: BTreeMap<Slot, (u64, u64)> = known.map(|(slot, sequence)| (slot, (sequence, 0))).collect();
-        for (key, record) in self.shared_in((first, last), to).filter(|(key, record)| self.is_primary_of(key, record)) {
-            let (sequence, sum) = digests.entry(key.slot()).or_default();
-            *sequence = record.version.sequence.max(*sequence);
-            if record.life == Life::Live {
-                *sum = digest::share(&key, &record).wrapping_add(*sum);
-            }
-        }
-        digests.into_iter().map(|(slot, (sequence, sum))| SlotDigest { slot, sequence, sum }).collect()
+        let digest = |slot| {
+            let (held, used) =
+                (self.shared_sum(slot, to, |home| self.acts_for(home).is_some()), self.sequences.get(slot));
+            let (sequence, sum) = held.or((used > 0).then_some((0, 0)))?;
+            Some(SlotDigest { slot, sequence: sequence.max(used), sum })
+        };
+        (first.number()..=last.number()).filter_map(Slot::new).filter_map(digest).collect()
     }
 
     /// The slots of `digests` in which the copies here differ from the source, which acts for `homes`. Call this once
@@ -33,27 +28,19 @@ impl State {
             return Vec::new();
         }
         let differs = |digest: &&SlotDigest| {
-            let SlotDigest { slot, sequence, sum } = **digest;
-            let mut here: u64 = 0;
-            for (key, record) in
-                self.shared_in((slot, slot), source).filter(|(_, record)| spoken_for.contains(&record.home))
-            {
-                if record.version.sequence > sequence {
-                    return false;
-                }
-                if record.life == Life::Live {
-                    here = here.wrapping_add(digest::share(&key, &record));
-                }
-            }
-            here != sum
+            let (sequence, sum) =
+                self.shared_sum(digest.slot, source, |home| spoken_for.contains(&home)).unwrap_or_default();
+            sequence <= digest.sequence && sum != digest.sum
         };
         digests.iter().filter(differs).map(|digest| digest.slot).collect()
     }
 
-    /// The records in these slots that this region and another one both hold.
-    fn shared_in(&self, (first, last): (Slot, Slot), other: RegionId) -> impl Iterator<Item = (Key, Arc<Record>)> {
-        let from = Key::lowest(position(first, NamespaceId(0), 0));
-        let here = self.records.range(from..).take_while(move |(key, _)| key.slot() <= last);
-        here.filter(move |(key, record)| self.residency.is_shared((self.region, other), key, record))
+    /// The highest sequence and the sum of a slot's records that this region and another one both hold, if their home region `counts`.
+    fn shared_sum(&self, slot: Slot, other: RegionId, counts: impl Fn(RegionId) -> bool) -> Option<(u64, u64)> {
+        let is_shared = |home, reach| [self.region, other].iter().all(|it| self.residency.reaches(*it, home, reach));
+        self.records.with_sums(slot, &self.residency, |sums| {
+            let shared = sums.iter().filter(|sum| counts(sum.home) && is_shared(sum.home, sum.reach));
+            shared.map(|sum| (sum.sequence, sum.live)).reduce(|all, one| (all.0.max(one.0), all.1.wrapping_add(one.1)))
+        })
     }
 }

@@ -4,20 +4,23 @@
 //! [packed](packing) with their keys, and each look at one makes a copy. The others are shared with their readers.
 
 mod packing;
+mod sums;
 #[cfg(test)]
 mod tests;
 
 use super::last_use::LastUse;
 use crate::{
-    ids::Key,
+    ids::{Key, NamespaceId, Slot, position},
+    residency::Residency,
     session::{Life, Record},
 };
 use packing::PackedRecord;
 use std::{
     collections::{BTreeMap, btree_map::Entry},
     ops::{Bound, RangeBounds},
-    sync::Arc,
+    sync::{Arc, Mutex, PoisonError},
 };
+use sums::{Sum, Sums};
 
 /// Each key is in one of the two maps.
 #[derive(Debug, Default)]
@@ -26,6 +29,8 @@ pub(super) struct Records {
     packed: BTreeMap<u64, (PackedRecord, LastUse)>,
     /// Those that are too large, or whose position was taken.
     shared: BTreeMap<Key, (Arc<Record>, LastUse)>,
+    /// Filled by readers.
+    sums: Mutex<Sums>,
 }
 
 impl Records {
@@ -87,6 +92,12 @@ impl Records {
         record: &Arc<Record>,
         last_use: LastUse,
     ) -> Option<(Arc<Record>, LastUse)> {
+        let before = self.store(key, record, last_use);
+        self.sums_mut().replace(key, before.as_ref().map(|(before, _)| &**before), Some(record));
+        before
+    }
+
+    fn store(&mut self, key: &Key, record: &Arc<Record>, last_use: LastUse) -> Option<(Arc<Record>, LastUse)> {
         let unpack = |(packed, last_use): (PackedRecord, LastUse)| Some((packed.unpack(), last_use));
         let before = match (self.packed.entry(key.position()), PackedRecord::new(key, record)) {
             (Entry::Vacant(place), Some(packed)) => {
@@ -103,10 +114,23 @@ impl Records {
     }
 
     pub fn remove(&mut self, key: &Key) -> Option<Arc<Record>> {
-        match self.packed.entry(key.position()) {
+        let removed = match self.packed.entry(key.position()) {
             Entry::Occupied(place) if place.get().0.name() == key.name() => Some(place.remove().0.unpack()),
             _ => self.shared.remove(key).map(|(record, _)| record),
-        }
+        };
+        self.sums_mut().replace(key, removed.as_deref(), None);
+        removed
+    }
+
+    fn sums_mut(&mut self) -> &mut Sums {
+        self.sums.get_mut().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Passes the sums of a slot's records to `look`.
+    pub fn with_sums<T>(&self, slot: Slot, residency: &Arc<Residency>, look: impl FnOnce(&[Sum]) -> T) -> T {
+        let walk =
+            || self.range(Key::lowest(position(slot, NamespaceId(0), 0))..).take_while(|(key, _)| key.slot() == slot);
+        look(self.sums.lock().unwrap_or_else(PoisonError::into_inner).of_slot(slot, residency, walk))
     }
 
     /// Removes and returns the records of a range.
@@ -163,6 +187,6 @@ impl FromIterator<(Key, Record)> for Records {
                 None => shared.push((key, (Arc::new(record), LastUse::default()))),
             }
         }
-        Self { packed: packed.into_iter().collect(), shared: shared.into_iter().collect() }
+        Self { packed: packed.into_iter().collect(), shared: shared.into_iter().collect(), sums: Mutex::default() }
     }
 }
