@@ -55,7 +55,7 @@ impl Store {
     pub(crate) fn new(host: Arc<Host>, metadata: Arc<Metadata>, codec: Weak<Codec>) -> Self {
         let request_ids = Arc::new(RequestIds::new(host.env.random.next_u64()));
         let propose = Arc::new(ShardLeader::new(host.clone(), request_ids.clone()));
-        let route = Arc::new(ShardRouter::new(host.clone(), propose.clone(), request_ids, codec));
+        let route = ShardRouter::new(host.clone(), propose.clone(), request_ids, codec);
         let migration = Arc::new(MigrationRouter::new(host.clone(), route.clone()));
         let pubsub = Arc::new(PubSub::new(host.clone()));
         let admit = Arc::new(Admission::new(route.backpressure.scheduler.clone()));

@@ -86,3 +86,24 @@ async fn a_large_answer_leaves_its_batch() {
     let answers = store.propose.read_immediate(shard, &[get(1), get(0)], None).await.expect("it leads");
     assert_eq!(Vec::from_iter(answers.iter().map(Option::is_some)), [false, true]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn with_other_regions_local_writes_share_calls_and_remote_ones_leave_the_batch() {
+    const REMOTE: u64 = 3;
+    let (world, shard, leader) = start(94).await;
+    let node = world.node(leader % 3 + 1);
+    let (pipeline, store, other) = (node.pipeline(), &node.store, Arc::new(super::leases::Elsewhere::default()));
+    store.write((0..CLIENTS).map(|number| Command { key: tagged(number), ..save(0) }).collect()).await;
+    world.connect(other.clone());
+    // Leases that an earlier leader may have granted are recalled first.
+    assert_eq!(pipeline.write_one(save(0)).await, Ok(Outcome::Done));
+    let calls = || store.route.backpressure.of(shard).ask();
+    let before = calls();
+    let written = join_all((0..CLIENTS + REMOTE).map(|number| pipeline.write_one(save(number)))).await;
+    assert!(written.iter().all(|outcome| *outcome == Ok(Outcome::Done)), "{written:?}");
+    assert!(calls() - before < 6 + REMOTE);
+    assert_eq!(other.0.load(Ordering::Relaxed), REMOTE);
+    for number in 0..CLIENTS {
+        assert_eq!(pipeline.read_one(None, get(number)).await.map(stored), Ok(number));
+    }
+}

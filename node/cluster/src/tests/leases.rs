@@ -103,7 +103,7 @@ async fn a_write_whose_lease_ends_before_it_is_logged_is_not_acknowledged() {
 
 /// Another region that orders all sessions, and counts what is written there.
 #[derive(Default)]
-pub(crate) struct Elsewhere(AtomicU64);
+pub(crate) struct Elsewhere(pub AtomicU64);
 
 impl RemoteRegions for Elsewhere {
     fn write(&self, _: RegionId, commands: Vec<Command>) -> BoxFuture<'static, Vec<Result<Outcome, Unavailable>>> {

@@ -55,6 +55,8 @@ const TRY_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 
 /// The state of the route stage.
 pub(crate) struct ShardRouter {
+    /// For the tasks that run batches.
+    this: Weak<Self>,
     host: Arc<Host>,
     propose: Arc<ShardLeader>,
     /// A rename between shards enters the pipeline again, as several requests.
@@ -71,9 +73,25 @@ pub(crate) struct ShardRouter {
 }
 
 impl ShardRouter {
-    pub fn new(host: Arc<Host>, propose: Arc<ShardLeader>, request_ids: Arc<RequestIds>, codec: Weak<Codec>) -> Self {
+    pub fn new(
+        host: Arc<Host>,
+        propose: Arc<ShardLeader>,
+        request_ids: Arc<RequestIds>,
+        codec: Weak<Codec>,
+    ) -> Arc<Self> {
         let (backpressure, coalescer, waiting, leaders, topology) = Default::default();
-        Self { host, propose, codec, request_ids, backpressure, coalescer, waiting, leaders, topology }
+        Arc::new_cyclic(|this| Self {
+            this: this.clone(),
+            host,
+            propose,
+            codec,
+            request_ids,
+            backpressure,
+            coalescer,
+            waiting,
+            leaders,
+            topology,
+        })
     }
 
     /// As [`Backend::write`](crate::backend::Backend::write). Writes of sessions that another region orders are forwarded
@@ -189,7 +207,10 @@ impl ShardRouter {
         commands: &[Command],
         age: &RequestAge,
     ) -> Result<Vec<Outcome>, Unavailable> {
-        let mut outcomes = self.write_whole(shard, scope, commands, age).await?;
+        let mut outcomes = match scope == ForwardScope::World && self.host.router.get().is_some() {
+            true => self.write_sharing(shard, commands, age).await?,
+            false => Box::pin(self.write_whole(shard, scope, commands, age)).await?,
+        };
         if outcomes.iter().any(|outcome| matches!(outcome, Outcome::Refused(Refusal::SlotMoved { .. }))) {
             Box::pin(self.redirect_write((shard, scope), commands, age, &mut outcomes)).await?;
         }

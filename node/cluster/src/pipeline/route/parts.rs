@@ -143,6 +143,11 @@ async fn send<R: Request>(to: Target<'_>, (positions, requests): Part<R>) -> Pro
     Progress { to, ended: positions.into_iter().zip(results).collect(), deferred: Vec::new() }
 }
 
+/// Whether a write with this outcome of [`ForwardScope::Immediate`] need not be sent again.
+pub(super) fn is_final(outcome: &Outcome) -> bool {
+    !is_redirect(outcome) && !matches!(outcome, Outcome::Refused(Refusal::Deferred | Refusal::SlotMoved { .. }))
+}
+
 impl Request for Command {
     type Response = Outcome;
 
@@ -157,9 +162,6 @@ impl Request for Command {
         if all.iter().any(|command| router.is_apart(command)) {
             return Ok(Vec::new());
         }
-        let is_final = |outcome: &Outcome| {
-            !is_redirect(outcome) && !matches!(outcome, Outcome::Refused(Refusal::Deferred | Refusal::SlotMoved { .. }))
-        };
         let before = router.host.world();
         let outcomes = match router.write_named(shard, ForwardScope::Immediate, all, age).await {
             // The parts wait for the region to reconnect.
