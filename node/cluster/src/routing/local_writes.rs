@@ -15,7 +15,7 @@ use crate::shards::{
 use futures::future::{BoxFuture, FutureExt, ready, try_join};
 use sojourn_consensus::shard::{WriteBatch, WriteError};
 use sojourn_core::{
-    Command, Key, Life, Op, Outcome, Projection, Refusal, RegionId, State,
+    Command, Key, Op, Outcome, Projection, Refusal, RegionId, State,
     key_leases::{Intent, KeyLeases, Need, Obstacle, is_absent},
     policy::Consistency,
     request_routing::{Findings, ShardView, WriteStep, plan_write},
@@ -83,10 +83,8 @@ pub(crate) fn is_immediate(view: &LeaderView<'_>, command: &Command) -> bool {
     }
     let needs = needs(view, std::slice::from_ref(command));
     let is_free = view.router.with_leases(view.held, |table, state, now_ms| {
-        let is_shared = |key: &Key| {
-            view.consistency(key) == Consistency::Strong
-                && table.is_shared(key, state.record(key).map(|record| record.home), now_ms)
-        };
+        let is_shared =
+            |key: &Key| view.consistency(key) == Consistency::Strong && table.is_shared(key, state.home(key), now_ms);
         !command.keys().into_iter().any(is_shared) && obstacles(view, (table, state, now_ms), &needs).is_empty()
     });
     is_free == Ok(true)
@@ -110,7 +108,7 @@ fn attempt(view: &LeaderView<'_>, batch: &WriteBatch) -> Result<Attempt, WriteEr
     let obstacles = router.with_leases(&held, |table, state, now_ms| {
         let obstacles = obstacles(view, (table, state, now_ms), &needs);
         if obstacles.is_empty() {
-            table.note_writes(batch.keys(), |key| state.record(key).map(|record| record.home), now_ms);
+            table.note_writes(batch.keys(), |key| state.home(key), now_ms);
             needs.keys().for_each(|key| table.set_proposed(key, true));
             transactions.iter().for_each(|keys| table.begin_transaction(keys));
             let live =
@@ -183,7 +181,7 @@ fn refusals(view: &LeaderView<'_>, commands: &[Command], needs: &BTreeMap<Key, N
 
 /// The keys that have no live session and may need a reservation, each with what the commands need of it.
 fn needs(view: &LeaderView<'_>, commands: &[Command]) -> BTreeMap<Key, Need> {
-    let is_dead = |key: &&Key| view.state(|state| state.record(key).is_none_or(|record| record.life != Life::Live));
+    let is_dead = |key: &&Key| view.version(key).is_none_or(|version| version.ended);
     let mut needs = BTreeMap::new();
     for command in commands.iter().filter(|command| !command.op.concerns_no_session()) {
         for key in command.keys().into_iter().filter(is_dead).filter(|key| view.router.reserves_by(&view.region, key)) {

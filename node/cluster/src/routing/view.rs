@@ -123,7 +123,7 @@ impl ShardView for LeaderView<'_> {
     }
 
     fn version(&self, key: &Key) -> Option<Token> {
-        self.state(|state| state.record(key).map(|record| version_of(&record)))
+        self.state(|state| state.home_and_version(key)).map(|(_, version)| version)
     }
 
     fn replica(&self, key: &Key, primary: RegionId, token: Option<Token>) -> Replica {
@@ -175,7 +175,8 @@ impl ShardView for LeaderView<'_> {
     }
 
     fn may_be_collected(&self, key: &Key) -> bool {
-        self.state(|state| state.record(key).is_some_and(|record| is_absent(Some(&record), self.now)))
+        self.version(key).is_some_and(|version| version.ended)
+            && self.state(|state| state.record(key).is_some_and(|record| is_absent(Some(&record), self.now)))
             && self.router.reserves_by(&self.region, key)
             && self.minted_in(key).is_none()
     }

@@ -236,7 +236,7 @@ impl Sessions {
 }
 
 fn homes_of(state: &State, keys: &[Key]) -> Vec<Option<RegionId>> {
-    keys.iter().map(|key| state.record(key).map(|record| record.home)).collect()
+    keys.iter().map(|key| state.home(key)).collect()
 }
 
 /// Whether the shard has logged that it answers only with a valid lease.

@@ -36,7 +36,10 @@ impl Edit {
 
     /// The fields that the edit was made of; `None` if it does not lead there from `base`.
     pub fn applied_to(&self, base: &Fields) -> Option<Fields> {
-        let fields = base.with(&self.set).without(self.removed.iter().map(|name| &**name));
+        let fields = match self.set.is_empty() && self.removed.is_empty() && base.tree().is_none() {
+            true => base.clone(),
+            false => base.with(&self.set).without(self.removed.iter().map(|name| &**name)),
+        };
         (fields.checksum() == self.checksum).then_some(fields)
     }
 }

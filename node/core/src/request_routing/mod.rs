@@ -51,8 +51,8 @@ pub fn route(state: &State, world: Option<&ControlState>, key: &Key, hints: Hint
     if !state.serves(key.slot()) {
         return OrderedBy::Astray(state.served_by(key.slot()));
     }
-    if let Some(record) = state.record(key) {
-        return route_home(state, world, record.home, key);
+    if let Some(home) = state.home(key) {
+        return route_home(state, world, home, key);
     }
     // Even a minted id does not say whether its session has left the area.
     if state.is_partial(key.namespace()) {

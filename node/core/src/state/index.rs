@@ -192,6 +192,10 @@ impl Index {
         self.living.get(&namespace).is_some_and(|living| living.moved > 0)
     }
 
+    pub(super) fn is_frozen(&self, key: &Key) -> bool {
+        self.frozen.contains(key)
+    }
+
     fn note_frozen(&mut self, key: &Key, before: bool, after: bool) {
         if after {
             self.frozen.insert(key.clone());

@@ -363,6 +363,16 @@ impl State {
         self.records.get(key)
     }
 
+    /// The home region and the version of that record, without a copy of it.
+    pub fn home_and_version(&self, key: &Key) -> Option<(RegionId, crate::Token)> {
+        self.records.home_and_version(key)
+    }
+
+    /// Only its home region.
+    pub fn home(&self, key: &Key) -> Option<RegionId> {
+        self.home_and_version(key).map(|(home, _)| home)
+    }
+
     /// All records in key order, starting after `after` or with the first.
     pub fn records(&self, after: Option<&Key>) -> impl Iterator<Item = (Key, Arc<Record>)> {
         use std::ops::Bound::{Excluded, Unbounded};

@@ -10,7 +10,9 @@ mod tests;
 
 use super::last_use::LastUse;
 use crate::{
-    ids::{Key, NamespaceId, Slot, position},
+    Token,
+    ids::{Key, NamespaceId, RegionId, Slot, position},
+    key_leases::version_of,
     residency::Residency,
     session::{Life, Record},
 };
@@ -44,6 +46,13 @@ impl Records {
 
     pub fn get(&self, key: &Key) -> Option<Arc<Record>> {
         self.get_with_use(key).map(|(record, _)| record)
+    }
+
+    pub fn home_and_version(&self, key: &Key) -> Option<(RegionId, Token)> {
+        match self.find_packed(key) {
+            Some((packed, _)) => Some(packed.home_and_version()),
+            None => self.shared.get(key).map(|(record, _)| (record.home, version_of(record))),
+        }
     }
 
     pub fn get_with_use(&self, key: &Key) -> Option<(Arc<Record>, &LastUse)> {

@@ -61,7 +61,8 @@ impl State {
 
     /// The local record that `record` would take away from this shard, if this shard is its primary until then.
     pub(super) fn taken_away(&self, key: &Key, record: &Record) -> Option<Arc<Record>> {
-        let known = self.records.get(key).filter(|known| known.home != record.home)?;
+        self.home(key).filter(|home| *home != record.home)?;
+        let known = self.records.get(key)?;
         (self.is_primary_of(key, &known) && !self.is_primary_of(key, record)).then_some(known)
     }
 

@@ -50,7 +50,17 @@ impl State {
         self.followed.is_empty() && self.rights.len() == 1 && self.acts_for(self.region).is_some()
     }
 
+    /// A shortcut for most requests: whether the home region of a known key is enough to show that this shard orders it.
+    fn is_ordered_by_home(&self, key: &Key) -> bool {
+        self.residency.version == 0
+            && !self.index.is_frozen(key)
+            && self.home(key).is_some_and(|home| self.acts_for(home).is_some())
+    }
+
     fn not_ordered(&self, key: &Key) -> Option<Refusal> {
+        if self.is_ordered_by_home(key) {
+            return None;
+        }
         let known = self.records.get(key);
         let known = known.as_deref();
         let home = known.map_or(self.region, |record| record.home);
@@ -63,6 +73,9 @@ impl State {
 
     /// The home region of the session under `key`, if this shard does not serve it; its next one if it is frozen.
     pub fn home_elsewhere(&self, key: &Key) -> Option<RegionId> {
+        if self.is_ordered_by_home(key) {
+            return None;
+        }
         self.records.get(key).filter(|record| !self.orders(key, record)).map(|record| record.next_home())
     }
 
@@ -309,14 +322,16 @@ impl ApplyContext<'_> {
         if self.state.plants.has(Bug::FencesByTermAlone) {
             record.version.epoch = record.version.epoch.max(self.state.promised(record.home));
         }
-        self.note_loser(from, key, &record);
+        let home = self.state.home(key);
+        if home.is_some_and(|home| home != record.home) {
+            self.note_loser(from, key, &record);
+        }
         self.keep_race_loser(from, (key, &record), unreconciled);
         self.supersede_stale_expiry(key, &record);
         let Some((record, event)) = self.state.result_of_applying(self.stamp, from, key, &record) else { return false };
         self.keep_unreconciled(key, &record, unreconciled);
-        let is_new = !self.state.records.contains_key(key);
         self.place_received(key, record, event);
-        if is_new {
+        if home.is_none() {
             self.clear_late_arrival(key);
         }
         true

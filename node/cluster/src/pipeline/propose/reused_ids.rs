@@ -16,7 +16,9 @@ use std::{collections::BTreeSet, sync::Arc};
 
 /// Notes who writes keys that another region sends, or that have moved before.
 pub(super) fn note_writers(router: &SessionRouter, held: &Shard, scope: ForwardScope, batch: &WriteBatch) {
-    let has_moved = |key| held.group.machine().record(key).is_some_and(|record| record.version.home_epoch > 0);
+    let has_moved = |key| {
+        held.group.machine().audit(|state| state.home_and_version(key)).is_some_and(|(_, it)| it.version.home_epoch > 0)
+    };
     for key in batch.keys().iter().filter(|key| scope.caller().is_some() || scope.is_of_client() && has_moved(key)) {
         let writer = scope.caller().unwrap_or(router.here);
         router.shard_leases(held).contention.lock().note(key, writer, router.leases.now_ms());

@@ -131,8 +131,7 @@ impl SessionRouter {
             return Ok(BTreeSet::new());
         }
         self.with_leases(held, |table, state, now_ms| {
-            let current = |key: &Key| state.record(key).map(|record| (record.home, version_of(&record)));
-            table.recalls_before_reply(&keys, current, caller, now_ms)
+            table.recalls_before_reply(&keys, |key| state.home_and_version(key), caller, now_ms)
         })
     }
 

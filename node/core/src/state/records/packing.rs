@@ -3,6 +3,7 @@
 //! Numbers take as many bytes as they need, and times count from the last write. That leaves about 30 bytes beside id and value.
 
 use crate::{
+    Token,
     fields::FlatFields,
     ids::{Key, RegionId},
     session::{Body, Fields, Incarnation, Kind, Life, Owner, Record, Version},
@@ -75,20 +76,22 @@ impl PackedRecord {
         Unpacker(&self.0).sized()
     }
 
+    pub fn home_and_version(&self) -> (RegionId, Token) {
+        let Header { flags, incarnation, version, home, .. } = Unpacker(&self.0).header();
+        (home, Token { incarnation, version, ended: flags & DEAD != 0 })
+    }
+
     pub fn unpack(&self) -> Arc<Record> {
         let mut rest = Unpacker(&self.0);
-        let (_name, flags, written) = (rest.sized(), rest.number() as u8, rest.number());
+        let Header { flags, written, incarnation, version, home } = rest.header();
         let has = |flag: u8| flags & flag != 0;
         // In the order in which they were packed.
         Arc::new(Record {
             kind: KINDS[usize::from(flags & KIND_MASK)],
             written,
-            incarnation: Incarnation {
-                stamp: written.wrapping_sub(rest.number()),
-                region: RegionId(rest.number() as u16),
-            },
-            version: Version { epoch: rest.number() as u32, home_epoch: rest.number() as u32, sequence: rest.number() },
-            home: RegionId(rest.number() as u16),
+            incarnation,
+            version,
+            home,
             idle_timeout_ms: rest.number(),
             idle_deadline: written.wrapping_add(rest.number()),
             absolute_deadline: written.wrapping_add(rest.number()),
@@ -140,6 +143,15 @@ impl Packer {
     }
 }
 
+/// What follows the name.
+struct Header {
+    flags: u8,
+    written: u64,
+    incarnation: Incarnation,
+    version: Version,
+    home: RegionId,
+}
+
 /// Reads only what a [`Packer`] has written, so it cannot fail.
 struct Unpacker<'a>(&'a [u8]);
 
@@ -159,6 +171,20 @@ impl<'a> Unpacker<'a> {
     fn sized(&mut self) -> &'a [u8] {
         let length = self.number() as usize;
         self.0.split_off(..length).unwrap_or_default()
+    }
+
+    fn header(&mut self) -> Header {
+        let (_name, flags, written) = (self.sized(), self.number() as u8, self.number());
+        Header {
+            flags,
+            written,
+            incarnation: Incarnation {
+                stamp: written.wrapping_sub(self.number()),
+                region: RegionId(self.number() as u16),
+            },
+            version: Version { epoch: self.number() as u32, home_epoch: self.number() as u32, sequence: self.number() },
+            home: RegionId(self.number() as u16),
+        }
     }
 
     fn end(&mut self, written: u64) -> Life {

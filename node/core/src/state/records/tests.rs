@@ -57,6 +57,9 @@ proptest! {
             prop_assert!(records.range((Bound::Excluded(&probe), Bound::Unbounded)).eq(all().filter(|(key, _)| *key > probe)));
             prop_assert!(records.at(probe.position()).eq(all().filter(|(key, _)| key.position() == probe.position())));
         }
+        for (key, record) in &model {
+            prop_assert_eq!(records.home_and_version(key), Some((record.home, crate::key_leases::version_of(record))));
+        }
         let loaded = Records::from_iter(records.iter().map(|(key, record)| (key, Arc::unwrap_or_clone(record))));
         prop_assert!(loaded.iter().eq(model));
     }
