@@ -11,7 +11,10 @@ use crate::{
     query::View,
     session::Fields,
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
+    sync::OnceLock,
+};
 
 /// How long an answer is remembered if its sender settles nothing, in ms.
 pub const ANSWER_MS_MAX: u64 = 5 * 60_000;
@@ -120,8 +123,9 @@ pub(super) struct AnswerStore {
 struct AnswerIndex {
     /// The number of answers of each slot.
     slots: SlotNumbers,
-    /// The hash of each key in a footprint, with the origin and the sequence of its request.
-    keys: BTreeSet<(u64, u64, u64)>,
+    /// The hash of each key in a footprint, with the origin and the sequence of its request. It is built on first use, because only
+    /// a leader that sends records needs it.
+    keys: OnceLock<BTreeSet<(u64, u64, u64)>>,
 }
 
 pub(super) enum Recall {
@@ -154,17 +158,20 @@ impl AnswerStore {
 
     /// The answers whose footprint may have this key.
     pub(super) fn of_key(&self, key: &Key) -> impl Iterator<Item = (Request, &Outcome, &Footprint)> {
-        self.index.keys.range((key.hash(), 0, 0)..=(key.hash(), u64::MAX, u64::MAX)).filter_map(
-            |&(_, origin, sequence)| {
-                let sender = self.known.origins.get(&origin)?;
-                let answer = sender.answers.get(&sequence)?;
-                Some((
-                    Request { origin, sequence, settled: sender.settled },
-                    &answer.outcome,
-                    answer.footprint.as_ref()?,
-                ))
-            },
-        )
+        let keys = self.index.keys.get_or_init(|| {
+            let mut keys = BTreeSet::new();
+            for (origin, sender) in &self.known.origins {
+                for (sequence, answer) in &sender.answers {
+                    keys.extend(keys_of(answer).map(|key| (key.hash(), *origin, *sequence)));
+                }
+            }
+            keys
+        });
+        keys.range((key.hash(), 0, 0)..=(key.hash(), u64::MAX, u64::MAX)).filter_map(|&(_, origin, sequence)| {
+            let sender = self.known.origins.get(&origin)?;
+            let answer = sender.answers.get(&sequence)?;
+            Some((Request { origin, sequence, settled: sender.settled }, &answer.outcome, answer.footprint.as_ref()?))
+        })
     }
 
     pub(super) fn footprint(&self, request: Request) -> Option<&Footprint> {
@@ -173,7 +180,12 @@ impl AnswerStore {
 
     /// Adds another region's answer. It replaces that of an attempt which a failover has left behind.
     pub(super) fn import(&mut self, slot: Slot, Receipt { request, outcome, footprint }: Receipt) {
-        if !matches!(self.recall(request), Recall::Settled) && self.footprint(request) != Some(&footprint) {
+        let is_new = match self.recall(request) {
+            Recall::New => true,
+            Recall::Known(_) => self.footprint(request) != Some(&footprint),
+            Recall::Settled => false,
+        };
+        if is_new {
             let holds = if let [(key, _)] = &footprint.keys[..] { HeldKeys::Hash(key.hash()) } else { HeldKeys::Slot };
             self.remember(request, (slot, holds, Some(footprint)), &outcome);
         }
@@ -241,11 +253,15 @@ impl AnswerStore {
             (request.origin, request.sequence),
             Remembered { slot, given_ms, outcome: outcome.clone(), holds, footprint },
         );
-        if let Some(replaced) = origin.answers.get(&request.sequence) {
-            leave(&mut self.bytes, &mut self.index, id, replaced);
+        let place = origin.answers.entry(request.sequence);
+        if let Entry::Occupied(replaced) = &place {
+            leave(&mut self.bytes, &mut self.index, id, replaced.get());
         }
         enter(&mut self.bytes, &mut self.index, id, &answer);
-        origin.answers.insert(request.sequence, answer);
+        match place {
+            Entry::Occupied(place) => *place.into_mut() = answer,
+            Entry::Vacant(place) => _ = place.insert(answer),
+        }
     }
 
     /// Removes and returns the answers for sessions in a slot, because the slot moves to another shard.
@@ -410,7 +426,9 @@ pub(super) fn needs_record(outcome: &Outcome) -> bool {
 fn enter(bytes: &mut u64, index: &mut AnswerIndex, (origin, sequence): (u64, u64), answer: &Remembered) {
     *bytes += bytes_of(answer);
     *index.slots.get_mut(answer.slot) += 1;
-    index.keys.extend(keys_of(answer).map(|key| (key.hash(), origin, sequence)));
+    if let Some(keys) = index.keys.get_mut() {
+        keys.extend(keys_of(answer).map(|key| (key.hash(), origin, sequence)));
+    }
 }
 
 /// The same for a removed one.
@@ -418,8 +436,9 @@ fn leave(bytes: &mut u64, index: &mut AnswerIndex, (origin, sequence): (u64, u64
     *bytes = bytes.saturating_sub(bytes_of(answer));
     let left = index.slots.get_mut(answer.slot);
     *left = left.saturating_sub(1);
+    let Some(keys) = index.keys.get_mut() else { return };
     for key in keys_of(answer) {
-        index.keys.remove(&(key.hash(), origin, sequence));
+        keys.remove(&(key.hash(), origin, sequence));
     }
 }
 

@@ -330,7 +330,10 @@ impl State {
         op.push_keys(&mut named);
         let has_one_key = named.iter().all(|other| **other == key) && !op.concerns_no_session();
         let is_tracked = context.state.may_be_handed_over(&rules, &op);
-        let named = is_tracked.then(|| BTreeSet::from_iter(named.into_iter().chain([&key]).cloned()));
+        let several = (is_tracked && !has_one_key)
+            .then(|| BTreeSet::from_iter(named.into_iter().chain([&key]).cloned()))
+            .map(Vec::from_iter);
+        let named = is_tracked.then(|| several.as_deref().unwrap_or(std::slice::from_ref(&key)));
         let (first, has_steps) = (context.effects.len(), matches!(op, Op::Exec { .. } | Op::Prepared { .. }));
         let checked =
             context.state.check_not_replaced(&rules, &key, &op).and_then(|()| context.check_readable(&key, &op));
@@ -343,7 +346,7 @@ impl State {
         if !is_program || outcome != Outcome::Nothing || self.edition < Edition::Format13 {
             let is_exact = has_one_key && self.edition >= Edition::Format13;
             let holds = if is_exact { HeldKeys::Hash(key.hash()) } else { HeldKeys::Slot };
-            let footprint = named.map(|named| self.footprint(&named, &effects[first..]));
+            let footprint = named.map(|named| self.footprint(named, &effects[first..]));
             self.answers.remember(request, (key.slot(), holds, footprint), &outcome);
         }
         outcome

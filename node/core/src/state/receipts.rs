@@ -44,6 +44,10 @@ impl Record {
 }
 
 impl State {
+    pub(super) fn rank(&self, key: &Key) -> Option<Rank> {
+        self.home_and_version(key).map(|(_, it)| (it.incarnation, it.version))
+    }
+
     /// The receipts that go to region `to` with these records, as far as they are `wanted`.
     pub fn receipts_for<'a>(
         &self,
@@ -79,8 +83,8 @@ impl State {
         for receipt in receipts {
             let is_current = |(key, rank): &&(Key, Rank)| {
                 let sent = received.get(key).filter(|sent| *sent >= rank);
-                sent.zip(self.records.get(key)).is_some_and(|(sent, record)| {
-                    record.rank() == *sent && self.residency.allows(self.region, key.namespace(), record.home)
+                sent.zip(self.home_and_version(key)).is_some_and(|(sent, (home, it))| {
+                    (it.incarnation, it.version) == *sent && self.residency.allows(self.region, key.namespace(), home)
                 })
             };
             if let Some(slot) = receipt.footprint.keys.iter().find(is_current).map(|(key, _)| key.slot()) {
@@ -98,13 +102,10 @@ impl State {
     }
 
     /// The footprint of a command that has named these keys and had these effects.
-    pub(super) fn footprint(&self, named: &BTreeSet<Key>, effects: &[Effect]) -> Footprint {
+    pub(super) fn footprint(&self, named: &[Key], effects: &[Effect]) -> Footprint {
         // A refusal has to travel too, or its retry could overtake a later write of its pipeline. A touch is simply repeated.
         let keys = match effects {
-            [] => named
-                .iter()
-                .map(|key| (key.clone(), self.records.get(key).map_or_else(Rank::default, |it| it.rank())))
-                .collect(),
+            [] => named.iter().map(|key| (key.clone(), self.rank(key).unwrap_or_default())).collect(),
             _ => changed_by(effects),
         };
         Footprint { region: self.region, keys }
@@ -122,6 +123,11 @@ impl State {
 
 /// The last rank of each key of which more than the idle deadline has changed.
 pub(super) fn changed_by(effects: &[Effect]) -> Vec<(Key, Rank)> {
+    if let [only] = effects
+        && only.event != Event::Touched
+    {
+        return vec![(only.key.clone(), only.record.rank())];
+    }
     let changes = effects.iter().rev().filter(|effect| effect.event != Event::Touched);
     let mut changed = Vec::from_iter(changes.map(|effect| (effect.key.clone(), effect.record.rank())));
     changed.sort_by(|(one, _), (other, _)| one.cmp(other));

@@ -35,7 +35,7 @@ pub struct LinkedKeys {
 }
 
 impl State {
-    pub(super) fn note_transaction(&mut self, named: &BTreeSet<Key>, effects: &[Effect]) {
+    pub(super) fn note_transaction(&mut self, named: &[Key], effects: &[Effect]) {
         if !(2..=KEYS_MAX).contains(&named.len()) {
             return;
         }

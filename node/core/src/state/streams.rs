@@ -241,8 +241,7 @@ impl ApplyContext<'_> {
         let receipts = std::mem::take(&mut absorbed.receipts);
         let records = if receipts.is_empty() { &[] } else { absorbed.piece.records() };
         // A record that is here already has come with its receipts, or reconciliation has refused them.
-        let is_new =
-            |(key, record): &&(Key, Record)| self.state.records.get(key).is_none_or(|it| it.rank() != record.rank());
+        let is_new = |(key, record): &&(Key, Record)| self.state.rank(key) != Some(record.rank());
         let received = records.iter().filter(is_new).map(|(key, record)| (key.clone(), record.rank())).collect();
         self.absorb_piece(absorbed).inspect(|_| self.state.accept_receipts(receipts, &received))
     }
