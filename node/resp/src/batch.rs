@@ -222,6 +222,14 @@ impl Batch {
 
     /// Starts the commands that need not wait for earlier ones.
     fn start(&mut self, server: &Arc<Server>) {
+        if self.entries.len() == 1
+            && let entry = &mut self.entries[0]
+            && self.calls.start_direct(server, self.replied, &mut entry.work)
+        {
+            entry.since.get_or_insert_with(Instant::now);
+            (entry.is_running, self.waiting) = (true, 0);
+            return;
+        }
         let (mut writes, mut reads) = <((Vec<_>, Vec<_>), (Vec<_>, Vec<_>))>::default();
         let (now, mut earlier, mut next_place) = (Instant::now(), Earlier::default(), self.replied.1);
         let are_all = |kind| {

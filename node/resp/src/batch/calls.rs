@@ -1,15 +1,16 @@
 //! Sends the commands that start together to the region, and reports their results.
 
-use super::order::user_of;
+use super::{entry::Work, order::user_of};
 use crate::{chunks, error::Error, reply::Reply, server::Server};
 use futures::{
     channel::mpsc::{UnboundedReceiver, UnboundedSender, unbounded},
     future::{BoxFuture, FutureExt},
     stream::{FuturesUnordered, StreamExt},
 };
-use sojourn_cluster::backend::{Read, Results, Unavailable};
+use sojourn_cluster::backend::{Read, Results, Unavailable, only};
 use sojourn_core::{Answer, Command, Op, Outcome, Refusal};
 use std::{
+    mem::take,
     sync::Arc,
     task::{Context, Poll},
 };
@@ -26,20 +27,50 @@ pub type Address = (usize, usize);
 
 /// The calls that a connection has in flight.
 pub struct Calls {
+    direct: Option<(Address, Direct)>,
     running: FuturesUnordered<BoxFuture<'static, Vec<(Address, Response)>>>,
     report: UnboundedSender<(Address, Response)>,
     /// Responses whose call still waits for another region. They come once more when it ends.
     early: UnboundedReceiver<(Address, Response)>,
 }
 
+/// The call of a single read or write that started alone, as most do. The connection polls it itself, without a queue or a channel.
+enum Direct {
+    Read(BoxFuture<'static, Results<Answer>>),
+    Write(BoxFuture<'static, Results<Outcome>>),
+}
+
+impl Direct {
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Response> {
+        match self {
+            Self::Read(call) => call.as_mut().poll(context).map(|answers| Response::Answer(only(answers))),
+            Self::Write(call) => call.as_mut().poll(context).map(|outcomes| Response::Outcome(only(outcomes))),
+        }
+    }
+}
+
 impl Default for Calls {
     fn default() -> Self {
         let (report, early) = unbounded();
-        Self { running: FuturesUnordered::new(), report, early }
+        Self { direct: None, running: FuturesUnordered::new(), report, early }
     }
 }
 
 impl Calls {
+    /// Starts the only command of a connection, if it is a single read or write. Returns whether it has.
+    pub fn start_direct(&mut self, server: &Server, address: Address, work: &mut Work) -> bool {
+        let call = match work {
+            Work::Reads(reads, ..) if reads.len() == 1 => Direct::Read(server.backend.read(take(reads))),
+            // The save of a user's session may have to be repeated.
+            Work::Writes(commands, _) if commands.len() == 1 && user_of(&commands[0]).is_none() => {
+                Direct::Write(server.backend.write(take(commands)))
+            }
+            _ => return false,
+        };
+        self.direct = Some((address, call));
+        true
+    }
+
     pub fn run(&self, address: Address, task: BoxFuture<'static, Result<Reply, Error>>) {
         self.running.push(task.map(move |reply| vec![(address, Response::Reply(reply))]).boxed());
     }
@@ -108,6 +139,12 @@ impl Calls {
 
     /// Passes on the responses that have come. Returns whether some were early.
     pub fn poll(&mut self, context: &mut Context<'_>, mut receive: impl FnMut(Address, Response)) -> bool {
+        if let Some((address, call)) = &mut self.direct
+            && let Poll::Ready(response) = call.poll(context)
+        {
+            receive(*address, response);
+            self.direct = None;
+        }
         if self.running.is_empty() {
             return false;
         }
