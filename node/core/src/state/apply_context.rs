@@ -359,7 +359,7 @@ impl ApplyContext<'_> {
         }
         let record = Arc::new(record);
         let told = self.state.is_primary_of(key, &record);
-        let State { records, given, index, unsaved, warmth, edition, .. } = &mut *self.state;
+        let State { records, given, index, unsaved, warmth, edition, region, .. } = &mut *self.state;
         given.remove(key);
         warmth.enter(&record);
         let before = records.insert(key, record.clone());
@@ -373,7 +373,7 @@ impl ApplyContext<'_> {
         let is_unchanged = before.as_ref().is_some_and(|before| edits::is_unchanged(*edition, before, &record));
         unsaved.note(key, before.as_ref(), Some(&record), if is_unchanged { Part::Head } else { Part::of(event) });
         let is_other = before.as_ref().is_none_or(|before| before.incarnation != record.incarnation);
-        let edited = before.and_then(|before| Edited::between(&before, &record, is_unchanged));
+        let edited = before.and_then(|before| Edited::between(*region, &before, &record, is_unchanged));
         let created = is_other && record.life == Life::Live;
         self.effects.push(Effect { key: key.clone(), event, record: record.clone(), told, created, edited });
         record

@@ -4,7 +4,8 @@
 use super::{Edition, State};
 use crate::{
     command::Refusal,
-    ids::Key,
+    control::EPOCH_ALONE,
+    ids::{Key, RegionId},
     session::{Body, Edit, Life, Record},
 };
 use std::{collections::BTreeMap, sync::Arc};
@@ -26,12 +27,16 @@ pub struct Edited {
 
 impl Edited {
     /// `None` if followers should get all fields of `after`.
-    pub(super) fn between(before: &Record, after: &Record, is_unchanged: bool) -> Option<Arc<Self>> {
+    pub(super) fn between(here: RegionId, before: &Record, after: &Record, is_unchanged: bool) -> Option<Arc<Self>> {
         if !before.is_large() {
             // After a failover or a move, the earlier version came in another stream, which a follower may lag in.
-            let origin = |record: &Record| (record.home, record.version.epoch, record.is_frozen());
+            // Joining a cluster begins an epoch too, but in the same region.
+            let has_same_primary = before.version.epoch == after.version.epoch
+                || before.version.epoch == EPOCH_ALONE && before.home == here;
+            let has_same_stream =
+                has_same_primary && (before.home, before.is_frozen()) == (after.home, after.is_frozen());
             let bytes = after.body_bytes();
-            let is_worth_it = is_unchanged && bytes >= UNCHANGED_BYTES_MIN && origin(before) == origin(after);
+            let is_worth_it = is_unchanged && bytes >= UNCHANGED_BYTES_MIN && has_same_stream;
             return is_worth_it.then(|| Arc::new(Self { names: Vec::new(), bytes }));
         }
         // Fields on disk do not change.

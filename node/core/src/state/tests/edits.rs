@@ -119,6 +119,18 @@ fn a_logout_by_a_short_timeout_loads_the_fields_that_it_travels_with() {
     assert_eq!(loaded, [1, 0]);
 }
 
+#[test]
+fn a_touch_sends_the_value_after_a_failback_but_not_after_the_bootstrap() {
+    let (home, mut source) = (SOURCE.region, State::new(SOURCE.region, crate::control::EPOCH_ALONE));
+    let expiry = Expiry::After { ms: 90_000 };
+    write(&mut source, set(&"x".repeat(1_000), expiry));
+    for (epoch, is_edit) in [(2, true), (9, false)] {
+        source.rights.insert(home, crate::state::Right::acting(epoch));
+        let touch = write(&mut source, Op::GetExpire { expiry });
+        assert_eq!((touch.record.version.epoch, touch.edited.is_some()), (epoch, is_edit));
+    }
+}
+
 proptest! {
     #[test]
     fn ranks_select_what_sorting_would(
