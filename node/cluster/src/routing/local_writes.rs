@@ -52,12 +52,23 @@ pub(crate) fn write(
     batch: WriteBatch,
     caller: Option<RegionId>,
 ) -> BoxFuture<'static, Result<Vec<Outcome>, WriteError>> {
+    write_decoded(router, held, (batch, None), caller)
+}
+
+/// The same for a caller that may have the commands of the batch already.
+pub(crate) fn write_decoded(
+    router: &Arc<SessionRouter>,
+    held: &Arc<Shard>,
+    (batch, commands): (WriteBatch, Option<Vec<Command>>),
+    caller: Option<RegionId>,
+) -> BoxFuture<'static, Result<Vec<Outcome>, WriteError>> {
     let region = router.agreed.machine().now();
     let is_coordinated = |key| consistency(&region, key) != Consistency::Bounded || router.reserves_by(&region, key);
     if !batch.needs_lease() || !batch.keys().iter().any(is_coordinated) {
         return held.write(&region, batch).boxed();
     }
-    let attempt = LeaderView::new(router, held).and_then(|view| attempt(&view, &batch));
+    let commands = commands.unwrap_or_else(|| batch.commands());
+    let attempt = LeaderView::new(router, held).and_then(|view| attempt(&view, &batch, commands));
     let (router, held) = (router.clone(), held.clone());
     Box::pin(async move {
         let applied = match attempt? {
@@ -90,8 +101,8 @@ pub(crate) fn is_immediate(view: &LeaderView<'_>, command: &Command) -> bool {
     is_free == Ok(true)
 }
 
-fn attempt(view: &LeaderView<'_>, batch: &WriteBatch) -> Result<Attempt, WriteError> {
-    let (commands, (router, held)) = (batch.commands(), (view.router.clone(), view.held.clone()));
+fn attempt(view: &LeaderView<'_>, batch: &WriteBatch, commands: Vec<Command>) -> Result<Attempt, WriteError> {
+    let (router, held) = (view.router.clone(), view.held.clone());
     let needs = needs(view, &commands);
     if let Some(outcomes) = refusals(view, &commands, &needs) {
         return Ok(Attempt::Queued(ready(Ok(Applied { outcomes, ..Applied::default() })).boxed()));
@@ -246,7 +257,7 @@ async fn clear_and_write(
         if local.is_empty() {
             break Applied::default();
         }
-        obstacles = match attempt(&LeaderView::new(router, held)?, &WriteBatch::new(&local))? {
+        obstacles = match attempt(&LeaderView::new(router, held)?, &WriteBatch::new(&local), local)? {
             Attempt::Queued(applied) => {
                 drop(waiting);
                 break applied.await?;

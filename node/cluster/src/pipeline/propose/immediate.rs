@@ -29,7 +29,7 @@ impl ShardLeader {
         mut batch: WriteBatch,
     ) -> Writing {
         let Ok(view) = LeaderView::new(router, held) else { return ready(Err(WriteError::NotLeader)).boxed() };
-        let commands = batch.commands();
+        let mut commands = batch.commands();
         let is_settled = (held.group.machine().vouches(&router.leases)
             || batch.keys().iter().all(|key| router.leases.is_waived(key)))
             && !router.is_too_early(held, &batch)
@@ -37,12 +37,13 @@ impl ShardLeader {
         let chosen = if is_settled { choose(&view, &commands) } else { vec![false; commands.len()] };
         if chosen.contains(&false) {
             let immediate = commands.into_iter().zip(&chosen).filter(|(_, is_chosen)| **is_chosen);
-            batch = WriteBatch::new(&Vec::from_iter(immediate.map(|(command, _)| command)));
+            commands = immediate.map(|(command, _)| command).collect();
+            batch = WriteBatch::new(&commands);
         }
         note_writers(router, held, ForwardScope::Immediate, &batch);
         batch.keys().iter().for_each(|key| self.note_use(held, key));
         let written = if batch.count() > 0 {
-            local_writes::write(router, held, batch, None)
+            local_writes::write_decoded(router, held, (batch, Some(commands)), None)
         } else {
             ready(Ok(Vec::new())).boxed()
         };
