@@ -31,6 +31,7 @@ mod openapi;
 mod operate;
 mod ordinary_input;
 mod packages;
+mod page_views;
 mod planned_failover;
 mod process;
 mod refuse;

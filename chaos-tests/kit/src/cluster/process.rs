@@ -139,4 +139,15 @@ impl Node {
         let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         Ok(line.with_context(|| format!("no metric {name}"))?.trim().parse()?)
     }
+
+    /// The sum of a metric over all its labels.
+    ///
+    /// # Errors
+    /// The node does not answer.
+    pub fn metric_sum(&self, name: &str) -> anyhow::Result<f64> {
+        let (_, text) = http_get(self.http, "/metrics")?;
+        let series =
+            text.lines().filter_map(|line| line.strip_prefix(name)).filter(|rest| rest.starts_with([' ', '{']));
+        series.map(|rest| Ok(rest.rsplit(' ').next().unwrap_or_default().parse::<f64>()?)).sum()
+    }
 }
