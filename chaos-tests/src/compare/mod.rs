@@ -9,6 +9,7 @@ mod memory;
 mod plan;
 mod rates;
 mod ratios;
+mod regions;
 mod report;
 mod restart;
 mod secured;
@@ -53,6 +54,7 @@ pub fn compare(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Report
             Part::Syncs => report.syncs = verify::run(plan, tell)?,
             Part::Rates => report.rates.extend(rates::run(plan, tell)?),
             Part::Views => report.rates.extend(views::run(plan, tell)?),
+            Part::Regions => report.regions = regions::run(plan, tell)?,
             Part::Failover => report.failover = failover::run(plan, tell)?,
             Part::Memory => report.memory = memory::run(plan, tell)?,
             Part::Restart => report.restart = Some(restart::run(plan, tell)?),

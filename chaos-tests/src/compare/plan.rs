@@ -15,6 +15,8 @@ pub enum Part {
     Rates,
     /// Page views per second: `GET` and `EXPIRE`, with a save in place of every tenth `EXPIRE`.
     Views,
+    /// CPU, syncs, log bytes and WAN bytes per read, page view and save in three regions.
+    Regions,
     /// How long no write is acknowledged after a leader was killed.
     Failover,
     /// Memory per session.
@@ -34,8 +36,8 @@ pub enum Part {
 }
 
 impl Part {
-    /// All parts, in the order in which they run, but three: [`Part::Web`] needs crates that nothing else does, [`Part::Budget`]
-    /// is for those who work on Sojourn's speed, and [`Part::Churn`] takes long.
+    /// All parts, in the order in which they run, but four: [`Part::Web`] needs crates that nothing else does, [`Part::Budget`]
+    /// is for those who work on Sojourn's speed, [`Part::Regions`] starts nine nodes, and [`Part::Churn`] takes long.
     pub const ALL: [Self; 8] =
         [Self::Syncs, Self::Rates, Self::Views, Self::Failover, Self::Memory, Self::Restart, Self::Join, Self::Secured];
 }

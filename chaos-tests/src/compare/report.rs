@@ -2,7 +2,7 @@
 
 use super::{
     Participant, budget::Budget, churn::Churn, failover::Failover, join::Join, memory::Memory, rates::Rate,
-    ratios::Ratios, restart::Restart, secured::Secured, verify::Syncs, web::Web,
+    ratios::Ratios, regions::RegionsCost, restart::Restart, secured::Secured, verify::Syncs, web::Web,
 };
 use crate::{figures::table, load::Delays};
 use comfy_table::Table;
@@ -20,6 +20,8 @@ pub struct Report {
     pub syncs: Vec<Syncs>,
     /// Rates and latencies.
     pub rates: Vec<Rate>,
+    /// Costs in three regions.
+    pub regions: Vec<RegionsCost>,
     /// How long writes stood still.
     pub failover: Vec<Failover>,
     /// Memory per session.
@@ -76,6 +78,25 @@ impl Report {
                 self.syncs_per_write(rate),
                 format!("{:.0}", rate.resident_mib),
                 format!("{ratio:.2} x"),
+            ]);
+        }
+        table
+    }
+
+    fn regions_table(&self) -> Table {
+        let mut table = table(
+            &["in three regions", "ops/s", "CPU us/op", "of it at home", "syncs/op", "log bytes/op", "WAN bytes/op"],
+            1,
+        );
+        for one in &self.regions {
+            table.add_row([
+                one.operation.to_owned(),
+                format!("{:.0}", one.operations_per_s),
+                format!("{:.0}", one.cpu_us),
+                format!("{:.0}", one.home_cpu_us),
+                format!("{:.2}", one.syncs),
+                format!("{:.0}", one.log_bytes),
+                format!("{:.0}", one.wan_bytes),
             ]);
         }
         table
@@ -176,9 +197,14 @@ impl Report {
 impl fmt::Display for Report {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(out, "Sojourn was built in the profile {}.\n", self.profile.unwrap_or("of an unknown builder"))?;
-        for table in
-            [self.rates_table(), self.others_table(), self.churn_table(), self.budget_table(), self.ratios_table()]
-        {
+        for table in [
+            self.rates_table(),
+            self.regions_table(),
+            self.others_table(),
+            self.churn_table(),
+            self.budget_table(),
+            self.ratios_table(),
+        ] {
             if !table.is_empty() {
                 writeln!(out, "{table}\n")?;
             }

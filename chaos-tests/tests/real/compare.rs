@@ -35,3 +35,13 @@ fn sessions_expire_as_fast_as_they_are_created_under_churn() -> anyhow::Result<(
     assert!(churn.reads.writes > 0 && last.disk_bytes > last.engine_bytes, "{churn:?}");
     Ok(())
 }
+
+#[test]
+#[ignore = "a benchmark: run by .ci/full"]
+fn a_page_view_in_three_regions_logs_less_than_a_save() -> anyhow::Result<()> {
+    let _cpu = sojourn_test_kit::budget::reserve_all();
+    let plan = Plan { stores: Vec::new(), parts: vec![Part::Regions], ..Plan::smoke(std::env::temp_dir()) };
+    let costs = compare(&plan, &mut |_| {})?.regions;
+    assert!(costs.len() == 3 && costs.is_sorted_by(|less, more| less.log_bytes < more.log_bytes), "{costs:?}");
+    Ok(())
+}

@@ -1,0 +1,98 @@
+//! What reads, page views and saves cost in three regions of three nodes. Benchmarks of one region hide most of it.
+
+use super::Plan;
+use crate::{
+    load::{Keys, Load, Operation, Stop, Target, Values, fill_pipelined},
+    sites::configure,
+};
+use anyhow::Context;
+use serde::Serialize;
+use sojourn_test_kit::cluster::{Cluster, Spec};
+use std::{
+    array::from_fn,
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+const VALUE_BYTES: usize = 1_000;
+const ONE_WAY: Duration = Duration::from_millis(80);
+
+/// The time that the other regions get to apply a load.
+const DRAIN: Duration = Duration::from_secs(1);
+
+/// What one operation costs all nodes together, beyond what they use when idle.
+#[derive(Clone, Debug, Serialize)]
+pub struct RegionsCost {
+    /// The operation.
+    pub operation: &'static str,
+    /// Its rate.
+    pub operations_per_s: f64,
+    /// CPU time.
+    pub cpu_us: f64,
+    /// The part of it in the clients' region.
+    pub home_cpu_us: f64,
+    /// Syncs of the log.
+    pub syncs: f64,
+    /// Bytes written to the log.
+    pub log_bytes: f64,
+    /// Bytes sent between regions.
+    pub wan_bytes: f64,
+}
+
+/// CPU time in the other regions and at home, syncs, log bytes and WAN bytes.
+type Counters = [f64; 5];
+
+pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Vec<RegionsCost>> {
+    let workload = plan.workloads.first().context("the plan has no workload")?;
+    let world =
+        Cluster::start(&Spec { nodes: 3, place: plan.place.clone(), ..Spec::default() }.in_three_regions(ONE_WAY))?;
+    // As by default for page views that are minutes apart.
+    configure(&world, &[("touch_interval", "always")])?;
+    let (target, values) = (Target::of(&world.regions()[0]), Values::varied(VALUE_BYTES));
+    fill_pipelined(&target, workload.sessions, &values)?;
+    sleep(DRAIN + plan.measured);
+    let ((), idle, idle_s) = used(&world, || {
+        sleep(plan.measured);
+        Ok(())
+    })?;
+    let measure = |operation: Operation| {
+        let keys = Keys::Cycling(0, workload.sessions);
+        let load = Load { operation, keys, values: values.clone(), connections: workload.connections };
+        let stop = Stop::Operations(workload.sessions * plan.rounds as u64);
+        let (measured, busy, busy_s) = used(&world, || load.run(&target, stop, || {}))?;
+        let [remote_cpu_us, home_cpu_us, syncs, log_bytes, wan_bytes] =
+            from_fn(|at| (busy[at] - idle[at] * busy_s / idle_s).max(0.0) / measured.operations as f64);
+        let (operation, operations_per_s) = (operation.name(), measured.rate());
+        tell(&format!("{operation} in three regions: {operations_per_s:.0}/s"));
+        let cpu_us = remote_cpu_us + home_cpu_us;
+        Ok(RegionsCost { operation, operations_per_s, cpu_us, home_cpu_us, syncs, log_bytes, wan_bytes })
+    };
+    [Operation::Get, Operation::View, Operation::Update].into_iter().map(measure).collect()
+}
+
+/// The result of `work`, by how much the counters grew, and in how many seconds.
+fn used<T>(world: &Cluster, work: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<(T, Counters, f64)> {
+    let (before, began) = (counters(world)?, Instant::now());
+    let result = work()?;
+    sleep(DRAIN);
+    let after = counters(world)?;
+    Ok((result, from_fn(|at| after[at] - before[at]), began.elapsed().as_secs_f64()))
+}
+
+fn counters(world: &Cluster) -> anyhow::Result<Counters> {
+    let mut all = Counters::default();
+    for (number, region) in world.regions().iter().enumerate() {
+        for node in region.nodes() {
+            let cpu_us = node.usage().cpu.as_secs_f64() * 1e6;
+            let own = [
+                if number == 0 { 0.0 } else { cpu_us },
+                if number == 0 { cpu_us } else { 0.0 },
+                node.metric("sojourn_log_syncs_total")?,
+                node.metric("sojourn_log_written_bytes_total")?,
+                node.metric_sum("sojourn_abroad_sent_bytes_total")?,
+            ];
+            all = from_fn(|at| all[at] + own[at]);
+        }
+    }
+    Ok(all)
+}
