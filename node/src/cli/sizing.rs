@@ -30,6 +30,9 @@ pub struct SizingArgs {
     /// Writes per second in the whole cluster
     #[arg(long, value_name = "COUNT", default_value = "1000", value_parser = count)]
     writes: u64,
+    /// Page views per second in the whole cluster that only extend their session, in addition to --writes and --reads
+    #[arg(long, value_name = "COUNT", default_value = "0", value_parser = count)]
+    views: u64,
     /// Reads per second in the whole cluster [default: ten per write]
     #[arg(long, value_name = "COUNT", value_parser = count)]
     reads: Option<u64>,
@@ -99,10 +102,18 @@ pub fn run(args: &SizingArgs) -> anyhow::Result<()> {
 }
 
 fn reckon(args: &SizingArgs) -> anyhow::Result<Sizing> {
-    let SizingArgs { sessions, bytes, writes, reads, cores, memory, nodes, .. } = *args;
+    let SizingArgs { sessions, bytes, writes, views, reads, cores, memory, nodes, .. } = *args;
     let (regions, area_regions) = (args.regions(), args.area_regions());
     let reads_per_s = reads.unwrap_or(10 * writes);
-    let demand = Demand { sessions, session_bytes: bytes, writes_per_s: writes, reads_per_s, regions, area_regions };
+    let demand = Demand {
+        sessions,
+        session_bytes: bytes,
+        writes_per_s: writes,
+        views_per_s: views,
+        reads_per_s,
+        regions,
+        area_regions,
+    };
     match nodes {
         Some(nodes) => Ok(with_nodes(&demand, cores, nodes)),
         None => smallest(&demand, Machine { cores, memory_bytes: memory }).with_context(|| {

@@ -36,8 +36,12 @@ const READ_US: f64 = 53.0;
 const BASE_START_S: f64 = 4.5;
 const START_S: f64 = 1.4e-6;
 
-/// What goes to another region for a write besides the contents, in bytes: `chaos-tests world --only bytes`.
-const STREAM_BYTES: f64 = 45.0;
+/// What goes to another region for a write besides the contents, in bytes: its id, version and receipt. That is all for a
+/// page view. `node/tests/it/page_views.rs` counts it, and this is rounded up.
+const STREAM_BYTES: f64 = 60.0;
+
+/// What a region logs for another region's write besides the contents, in bytes; the same test counts it.
+const REPLICATED_BYTES: f64 = 200.0;
 
 /// What goes to another node of the region for a write besides the contents, in bytes; a test counts it.
 const LOGGED_BYTES: f64 = 100.0;
@@ -71,6 +75,8 @@ pub struct Demand {
     pub session_bytes: u64,
     /// Writes a second, in all regions together.
     pub writes_per_s: u64,
+    /// Page views a second, in all regions together. Each is a read, and a write without contents.
+    pub views_per_s: u64,
     /// Reads a second, in all regions together.
     pub reads_per_s: u64,
     /// How many regions there are.
@@ -170,10 +176,11 @@ pub fn smallest(demand: &Demand, machine: Machine) -> Option<Sizing> {
 
 /// What a region of so many nodes needs to meet the demand.
 pub fn with_nodes(demand: &Demand, cores: u64, nodes: u64) -> Sizing {
-    let Demand { sessions, session_bytes, writes_per_s, reads_per_s, regions, area_regions } = *demand;
+    let Demand { sessions, session_bytes, writes_per_s, views_per_s, reads_per_s, regions, area_regions } = *demand;
     let (contents, regions, area_regions) = (session_bytes as f64, regions.max(1) as f64, area_regions.max(1) as f64);
     // Each region is taken to be the home of as many sessions as any other.
-    let [sessions, writes] = [sessions, writes_per_s].map(|all| all as f64 * area_regions / regions);
+    let [sessions, writes, views] =
+        [sessions, writes_per_s, views_per_s].map(|all| all as f64 * area_regions / regions);
     let (nodes, cores) = (nodes.max(1), cores.max(1));
     let replicas = REPLICAS.min(nodes);
     // As many as nodes have threads to work on them, like `region.spread`.
@@ -182,9 +189,11 @@ pub fn with_nodes(demand: &Demand, cores: u64, nodes: u64) -> Sizing {
     let held = sessions * most_replicas as f64 / busy_shards as f64;
     let cached_bytes =
         (MEMORY_BYTES.max(contents) / MEMORY_PART).max((MEMORY_BYTES + contents) * 100.0 / SESSIONS_PERCENT as f64);
-    let busy_cores = (writes * WRITE_US + reads_per_s as f64 / regions * READ_US) / 1e6;
+    let busy_cores = ((writes + views) * WRITE_US + (reads_per_s + views_per_s) as f64 / regions * READ_US) / 1e6;
     let shards = (GROWTH * busy_shards).next_power_of_two().clamp(SHARDS_MIN, SHARDS_MAX);
     let (with_shards, with_connections) = (shards * REPLICAS, WORLD_NODES_MAX / demand.regions.max(1));
+    let bytes_per_s = |overhead: f64| writes * contents + (writes + views) * overhead;
+    let logged_bytes = (LOGGED_BYTES + (area_regions - 1.0) * REPLICATED_BYTES) / area_regions;
     Sizing {
         nodes,
         decided_by: Decision::Given,
@@ -201,11 +210,11 @@ pub fn with_nodes(demand: &Demand, cores: u64, nodes: u64) -> Sizing {
             start_s: BASE_START_S + held * START_S,
         },
         to_each_region_bytes_per_s: if area_regions > 1.0 {
-            (writes / area_regions * (contents + STREAM_BYTES)) as u64
+            (bytes_per_s(STREAM_BYTES) / area_regions) as u64
         } else {
             0
         },
-        between_nodes_bytes_per_s: (writes * (replicas - 1) as f64 * (contents + LOGGED_BYTES)) as u64,
+        between_nodes_bytes_per_s: ((replicas - 1) as f64 * bytes_per_s(logged_bytes)) as u64,
     }
 }
 
@@ -222,6 +231,7 @@ mod tests {
             sessions,
             session_bytes: 800,
             writes_per_s,
+            views_per_s: 0,
             reads_per_s: 10 * writes_per_s,
             regions: 3,
             area_regions: 3,
@@ -248,6 +258,14 @@ mod tests {
             assert!(node.memory_bytes_min / 10 * 8 > memory_mib << 20, "{node:?}");
             assert!(node.disk_bytes > disk_mib << 20, "{node:?}");
             assert!((node.start_s / start_s - 1.0).abs() < 0.1, "{node:?}");
+        }
+    }
+
+    #[test]
+    fn the_traffic_of_page_views_does_not_depend_on_the_session_size() {
+        for session_bytes in [100, 100_000] {
+            let sizing = with_nodes(&Demand { session_bytes, views_per_s: 3_000, ..demand(1_000, 0) }, 4, 3);
+            assert_eq!(sizing.to_each_region_bytes_per_s, 1_000 * STREAM_BYTES as u64);
         }
     }
 
