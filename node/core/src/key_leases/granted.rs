@@ -105,11 +105,9 @@ impl KeyLeases {
     ) -> Vec<Recall> {
         let known = self
             .recalls(key, now_ms, |holder, version| Some(holder) != caller && version.is_some_and(|of| of != current));
-        let has_left = |all: &&Inherited| all.is_open(now_ms) && all.home != Some(home) && all.written.contains(key);
         known
             .filter(|_| !self.plants.has(Bug::LeasesAreNotRecalled))
-            .chain(self.inherited(Some(home), now_ms))
-            .chain(self.inherited.iter().filter(has_left).flat_map(Inherited::recalls))
+            .chain(self.inherited_on(key, Some(home), now_ms))
             .collect()
     }
 
@@ -126,6 +124,12 @@ impl KeyLeases {
         let open =
             self.inherited.iter().filter(move |all| all.is_open(now_ms) && (all.home.is_none() || all.home == home));
         open.flat_map(Inherited::recalls)
+    }
+
+    /// The same for one key, whose home region may have changed.
+    fn inherited_on(&self, key: &Key, home: Option<RegionId>, now_ms: u64) -> impl Iterator<Item = Recall> {
+        let has_left = move |all: &&Inherited| all.is_open(now_ms) && all.home != home && all.written.contains(key);
+        self.inherited(home, now_ms).chain(self.inherited.iter().filter(has_left).flat_map(Inherited::recalls))
     }
 
     /// A home region that was its own last primary has no leases on its sessions, so its successor need not wait for it.
@@ -180,7 +184,7 @@ impl KeyLeases {
 
     /// Whether a write of a session with this `home` would have to recall a lease.
     pub fn is_shared(&self, key: &Key, home: Option<RegionId>, now_ms: u64) -> bool {
-        self.read_leases_until(key, now_ms).is_some() || self.inherited(home, now_ms).next().is_some()
+        self.read_leases_until(key, now_ms).is_some() || self.inherited_on(key, home, now_ms).next().is_some()
     }
 
     /// When the last valid read lease on a key ends.

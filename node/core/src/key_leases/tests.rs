@@ -53,6 +53,7 @@ fn a_key_that_a_successor_creates_again_has_the_leases_of_its_former_home() {
     table.note_writes(&[key(0), key(1)], |written| (*written == key(0)).then_some(APAC), T);
     let recalls = |number| table.outdated(&key(number), (NA, version(2)), None, T).len();
     assert_eq!([0, 1].map(recalls), [2, 0], "a new login does not wait");
+    assert_eq!([0, 1].map(|number| table.is_shared(&key(number), Some(NA), T)), [true, false]);
 }
 
 #[test]
