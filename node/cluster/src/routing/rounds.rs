@@ -14,7 +14,7 @@ use sojourn_consensus::shard::WriteError;
 use sojourn_core::{
     Answer, Key, Projection, RegionId,
     control::Phase,
-    key_leases::{Granted, Intent, Ticket},
+    key_leases::{Granted, Intent, LEASE_MS, Ticket},
     policy::Consistency,
 };
 use std::{
@@ -25,6 +25,10 @@ use tokio::time::{Instant, timeout};
 
 /// How long a region must neither answer nor replicate before a lookup goes on without it.
 pub(crate) const SILENT_AFTER: Duration = Duration::from_secs(2);
+
+/// How long a lookup waits for a region that is nobody's primary. Leases count from their request, so after [`SILENT_AFTER`] the
+/// others' would have ended, and no key could be created while that region answers probes but no lookups.
+const REPLACED_WAIT: Duration = Duration::from_millis(LEASE_MS * 5 / 8);
 
 /// How often a round checks whether it may stop waiting.
 const CHECK_EVERY: Duration = Duration::from_millis(50);
@@ -147,6 +151,7 @@ impl SessionRouter {
             Some(answer) => matches!(answer, Err(Unavailable::HomeAway { .. })),
             // The last node of a region without a quorum answers other calls, but no lookup.
             None if is_failed_over && has_majority && is_silent() => true,
+            None if has_majority && !round.acting.contains(&region) && round.began.elapsed() >= REPLACED_WAIT => true,
             None => round.began.elapsed() >= SILENT_AFTER || !self.is_up(region),
         };
         if !is_unreachable {
