@@ -252,6 +252,28 @@ async fn a_waiting_save_does_not_undo_a_later_logout() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn nor_does_a_page_that_begins_as_the_outage_ends() {
+    cut_off(seconds(6), async |run| {
+        let is_undone = async |key: u64| {
+            let (page, other, save) = (User::new(run), User::new(run), format!("SET {key} alice EX 3600"));
+            page.send(&save).await;
+            run.until(run.scenario.fault_at + Duration::from_millis(5_500 + 20 * key)).await;
+            let began = run.now();
+            page.send(&format!("GET {key}")).await;
+            (run.now() - began > Duration::from_millis(300)).then_some(())?;
+            // Two nodes' clocks, up to a second apart, decide whether the logout came after the read began.
+            run.until(began + seconds(1)).await;
+            other.send(&format!("DEL {key}")).await;
+            page.try_send(&save).await;
+            Some(other.send(&format!("EXISTS {key}")).await == "1")
+        };
+        let undone = Vec::from_iter(join_all((0..60).map(is_undone)).await.into_iter().flatten());
+        assert!(undone.len() > 10 && !undone.contains(&true), "{undone:?}");
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_login_form_is_neither_overwritten_by_a_waiting_save_nor_refused() {
     cut_off(seconds(6), async |run| {
         let (page, reader) = (User::new(run), User::new(run));

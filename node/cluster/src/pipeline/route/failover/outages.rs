@@ -128,6 +128,11 @@ impl Outages<'_> {
         self.world.last_change_of_hands > 0 && self.since_last_change() < 2 * HICCUP
     }
 
+    /// Whether a new primary may still have to recall its predecessor's key leases.
+    pub fn may_have_inherited_leases(&self) -> bool {
+        self.world.last_change_of_hands > 0 && self.since_last_change() < KEY_LEASES
+    }
+
     fn since_last_change(&self) -> Duration {
         let (mut last, latest) = (self.room.last_change.lock(), self.world.last_change_of_hands);
         last.take_if(|(change, _)| *change != latest);

@@ -21,6 +21,9 @@ use tokio::{
 
 const CHECK_EVERY: Duration = Duration::from_millis(40);
 
+/// A read that takes longer while the cluster recovers has been delayed by that: by a redial, reconciliation or the recall of leases.
+const SLOW_READ: Duration = Duration::from_millis(250);
+
 pub(super) struct Waiter<'a> {
     pub route: &'a ShardRouter,
     pub shard: ShardId,
@@ -112,7 +115,14 @@ impl<'a> Waiter<'a> {
                 return outages.error(outages.here);
             }
             let situation = self.situation(&outages, Duration::ZERO);
-            if situation.connectivity.is_cut_off() && situation.age > situation.timing.usual_request() {
+            let is_recovering = || {
+                situation.connectivity != Connectivity::Connected
+                    || situation.exposure != Exposure::None
+                    || outages.may_have_inherited_leases()
+            };
+            if situation.connectivity.is_cut_off() && situation.age > situation.timing.usual_request()
+                || !self.is_write && situation.age > SLOW_READ && is_recovering()
+            {
                 self.note_delayed();
             }
             // The shard's leader holds a request through a failback, and knows whether it has been applied.
@@ -164,7 +174,8 @@ impl<'a> Waiter<'a> {
                 break;
             }
             self.has_met_outage |= cause == Cause::Outage || situation.awaits_own_region();
-            if situation.age > situation.timing.usual_request() {
+            // However short the wait, a later logout can overtake it.
+            if self.has_met_outage || situation.age > situation.timing.usual_request() {
                 self.note_delayed();
             }
             sleep(CHECK_EVERY).await;
