@@ -100,9 +100,9 @@ mod tests {
     use crate::{
         Expiry, NamespaceId, State,
         samples::{command, set},
+        state::records::Records,
     };
     use proptest::prelude::*;
-    use std::collections::BTreeMap;
 
     fn key(namespace: u32, number: u8) -> Key {
         Key::new(NamespaceId(namespace), format!("{{tag}}{number}").as_bytes()).expect("a key")
@@ -124,15 +124,16 @@ mod tests {
             pinned_from in 0..60_usize,
         ) {
             let pinned = Residency { version: 1, staying: [NamespaceId(1)].into(), ..Residency::default() };
-            let (rules, mut sums, mut records) = ([Arc::default(), Arc::new(pinned)], Sums::default(), BTreeMap::new());
+            let (rules, mut records) = ([Arc::default(), Arc::new(pinned)], Records::default());
             for (step, (namespace, number, after)) in steps.into_iter().enumerate() {
-                let (key, after) = (key(namespace, number), after.map(record));
-                let before: Option<Arc<Record>> = records.remove(&key);
-                sums.replace(&key, before.as_deref(), after.as_deref());
-                records.extend(after.map(|after| (key.clone(), after)));
+                let key = key(namespace, number);
+                match after {
+                    Some(after) => records.insert(&key, record(after)),
+                    None => records.remove(&key),
+                };
                 let residency = &rules[usize::from(step >= pinned_from)];
-                let [running, walked] = [&mut sums, &mut Sums::default()]
-                    .map(|sums| sums.of_slot(key.slot(), residency, || records.clone().into_iter()).to_vec());
+                let running = records.with_sums(key.slot(), residency, <[Sum]>::to_vec);
+                let walked = Sums::default().of_slot(key.slot(), residency, || records.iter()).to_vec();
                 prop_assert!(running.len() == walked.len() && walked.iter().all(|sum| running.contains(sum)));
             }
         }
