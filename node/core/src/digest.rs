@@ -79,11 +79,9 @@ pub fn bytes(bytes: &[u8]) -> u64 {
 }
 
 fn mix_bytes(mixed: u64, bytes: &[u8]) -> u64 {
-    let words = bytes.chunks(8).map(|chunk| {
-        let mut word = [0; 8];
-        word[..chunk.len()].copy_from_slice(chunk);
-        u64::from_le_bytes(word)
-    });
+    let ((words, rest), mut last) = (bytes.as_chunks(), [0; 8]);
+    last[..rest.len()].copy_from_slice(rest);
+    let words = words.iter().chain((!rest.is_empty()).then_some(&last)).map(|word| u64::from_le_bytes(*word));
     words.fold(mix(mixed, bytes.len() as u64), mix)
 }
 

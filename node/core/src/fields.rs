@@ -14,8 +14,8 @@ use tree::Tree;
 /// A sorted map of field names to values.
 ///
 /// A plain value is stored as the single field `""`. Several fields are packed into one allocation, so a session
-/// needs little memory, and the copies that writes make of it are plain copies of bytes. What a write to a large
-/// session does not change is shared with the copy. Code that changes many
+/// needs little memory. Clones share it, so that a read or a touch copies no contents. What a write to a large
+/// session does not change is shared with the new version. Code that changes many
 /// fields should do so at once, with [`Fields::with`] and [`Fields::without`].
 #[derive(Clone, Debug)]
 pub struct Fields(Repr);
@@ -23,7 +23,7 @@ pub struct Fields(Repr);
 #[derive(Clone, Debug)]
 enum Repr {
     /// Exactly the field `""`.
-    Value(Box<[u8]>),
+    Value(Arc<[u8]>),
     /// Other fields, up to [`PACKED_BYTES_MAX`] or one field.
     Many(Packed),
     /// More than that.
@@ -68,15 +68,12 @@ impl Fields {
 
     /// The single field `""`.
     pub fn value(value: Box<[u8]>) -> Self {
-        Self(Repr::Value(value))
+        Self(Repr::Value(value.into()))
     }
 
     /// The opposite of [`Self::value`]: the value of the field without a name, or nothing.
     pub fn into_value(self) -> Box<[u8]> {
-        match self.0 {
-            Repr::Value(value) => value,
-            _ => self.get(b"").unwrap_or_default().into(),
-        }
+        self.get(b"").unwrap_or_default().into()
     }
 
     /// The fields of `pairs`; of equal names the last one wins.
@@ -108,7 +105,7 @@ impl Fields {
     fn pack(pairs: &[(&[u8], &[u8])]) -> Self {
         let bytes: usize = pairs.iter().map(|(name, value)| name.len() + value.len()).sum();
         match pairs {
-            [(b"", value)] => Self::value((*value).into()),
+            [(b"", value)] => Self(Repr::Value((*value).into())),
             [_, _, ..] if bytes > PACKED_BYTES_MAX => Self(Repr::Large(Tree::of_pairs(pairs))),
             pairs => Self(Repr::Many(Packed::of(pairs))),
         }
@@ -294,6 +291,11 @@ impl ExactSizeIterator for Pairs<'_> {}
 impl PartialEq for Fields {
     fn eq(&self, other: &Self) -> bool {
         match (&self.0, &other.0) {
+            (Repr::Value(one), Repr::Value(other)) | (Repr::Many(Packed(one)), Repr::Many(Packed(other)))
+                if Arc::ptr_eq(one, other) =>
+            {
+                true
+            }
             (Repr::Large(one), Repr::Large(other)) if Arc::ptr_eq(one, other) => true,
             _ => self.len() == other.len() && self.iter().eq(other.iter()),
         }

@@ -246,18 +246,18 @@ impl<'a> Reader<'a> {
             return Ok(u64::from(*number));
         }
         let mut value = 0_u64;
-        for shift in (0..64).step_by(7) {
-            let byte = self.bytes(1)?[0];
-            let bits = u64::from(byte & 0x7f);
-            if shift == 63 && bits > 1 {
+        for (at, byte) in self.rest.iter().take(10).enumerate() {
+            // The tenth byte has room for one bit.
+            if at == 9 && *byte > 1 {
                 return Err(WireError::Invalid("a 64-bit number"));
             }
-            value |= bits << shift;
+            value |= u64::from(byte & 0x7f) << (7 * at);
             if byte & 0x80 == 0 {
+                self.rest = &self.rest[at + 1..];
                 return Ok(value);
             }
         }
-        Err(WireError::Invalid("a 64-bit number"))
+        Err(WireError::Cut)
     }
 
     /// The next length, checked against the number of remaining bytes.

@@ -34,9 +34,14 @@ impl Edit {
         Self { set: Fields::from_slices(set), removed, checksum: fields.checksum() }
     }
 
+    /// Whether it changes no field.
+    pub fn is_empty(&self) -> bool {
+        self.set.is_empty() && self.removed.is_empty()
+    }
+
     /// The fields that the edit was made of; `None` if it does not lead there from `base`.
     pub fn applied_to(&self, base: &Fields) -> Option<Fields> {
-        let fields = match self.set.is_empty() && self.removed.is_empty() && base.tree().is_none() {
+        let fields = match self.is_empty() && base.tree().is_none() {
             true => base.clone(),
             false => base.with(&self.set).without(self.removed.iter().map(|name| &**name)),
         };

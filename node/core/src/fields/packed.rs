@@ -4,9 +4,11 @@
 //! little-endian and have `width` bytes. The ends give the position of any name without reading those before it, so a
 //! name is found by binary search.
 
-/// An empty box stands for no pairs.
+use std::sync::Arc;
+
+/// An empty slice stands for no pairs.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Packed(pub Box<[u8]>);
+pub(super) struct Packed(pub Arc<[u8]>);
 
 /// Possible widths of numbers; the narrowest that fits is used. Most sessions have less than 64 KiB.
 const WIDTHS: [usize; 3] = [2, 4, 8];
