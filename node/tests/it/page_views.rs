@@ -5,6 +5,7 @@ use sojourn_test_kit::{
     cluster::{Cluster, Region},
     until,
 };
+use std::time::{Duration, Instant};
 
 const SESSIONS: u64 = 2_000;
 
@@ -70,4 +71,18 @@ fn a_page_view_at_home_sends_no_value_and_waits_for_no_other_region() {
     for ([wan, log, waits], value_bytes) in [(touch, 0.0), (resave, 1_008.0)] {
         assert!(wan < WAN_BYTES_MAX && log < LOG_BYTES_MAX + value_bytes && waits == 0.0);
     }
+    assert_touches_share_entries(&world);
+}
+
+/// Another region logs a steady flow of touches every 100 ms, and with each of its four ticks a second. A slow machine logs less often.
+fn assert_touches_share_entries(world: &Cluster) {
+    /// For its other Raft groups.
+    const OTHER_ENTRIES_MAX: f64 = 15.0;
+    let entries = || world.regions()[1].first().metric_sum("sojourn_log_entries_total").expect("metrics");
+    let (began, before, mut client) = (Instant::now(), entries(), connect(&world.regions()[0]));
+    while began.elapsed() < Duration::from_secs(4) {
+        assert_eq!(cmd("EXPIRE").arg((format!("{{s}}:{}", noise(0, 2)), 3_600)).query(&mut client), Ok(1));
+    }
+    let (logged, took) = (entries() - before, began.elapsed());
+    assert!(logged <= 14.0 * took.as_secs_f64() + OTHER_ENTRIES_MAX, "{logged} entries in {took:?}");
 }

@@ -20,7 +20,7 @@ use sojourn_core::{
     region::RegionState,
     state::Tombs,
 };
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 /// A shard that this node leads.
 #[derive(Clone)]
@@ -64,17 +64,17 @@ impl LeaderShard {
         self.held.reads.confirm().await && self.leads()
     }
 
-    /// Applies changes of another region. They are queued before this function returns its future. If no caller waits
-    /// for them, they are logged a moment later, together with other writes.
+    /// Applies changes of another region. They are queued before this function returns its future. They wait for up to
+    /// `delay_max` to be logged together with other writes.
     pub fn absorb(
         &self,
         absorbed: Absorbed,
-        is_awaited: bool,
+        delay_max: Duration,
     ) -> impl Future<Output = Result<Outcome, WriteError>> + Send + use<> {
         // A command must have a key, but this operation does not use it.
         let written = Key::new(NamespaceId(0), b"absorb").map(|key| {
             let batch = WriteBatch::new(&[Command::internal(key, Op::Absorb { absorbed: Box::new(absorbed) })]);
-            self.held.proposer.enqueue(if is_awaited { batch } else { batch.patient() })
+            self.held.proposer.enqueue(batch.delayed_by_at_most(delay_max))
         });
         async move { written.map_err(|_| WriteError::Stopped)?.await?.pop().ok_or(WriteError::Stopped) }
     }

@@ -4,7 +4,10 @@
 //! [`Piece::Held`], which moves no cursor and is refused after a fence. In a failover it reports that it has records beyond its cursor,
 //! and the successor fetches them. Merging is commutative, so the older changes that the stream brings later undo nothing.
 
-use super::follower::{CALL_TIMEOUT, Follower};
+use super::{
+    follower::{CALL_TIMEOUT, Follower},
+    urgency::Urgency,
+};
 use crate::{
     host::led_shards::LeaderShard,
     rpc::{
@@ -121,7 +124,7 @@ impl Follower {
             let piece = self.led.sessions().audit(|state| piece_of(state, &acts, records.clone()))?;
             let is_own = |(key, _): &(Key, _)| records.iter().any(|(other, _)| other == key);
             let receipts = receipts.iter().filter(|it| it.footprint.keys.iter().any(is_own)).cloned().collect();
-            let (logged, led) = (self.absorb(0, acts.clone(), (piece, receipts), true), self.led.clone());
+            let (logged, led) = (self.absorb(0, acts.clone(), (piece, receipts), Urgency::Awaited), self.led.clone());
             Some(async move { logged.await.is_ok() && led.sessions().audit(|state| has_all(state, &records)) })
         };
         let all = join_all(logouts.into_iter().map(log).map(OptionFuture::from));

@@ -5,6 +5,7 @@ use super::{
     digest_schedule,
     followers::{Event, Followers},
     shedding::Shedding,
+    urgency::Urgency,
 };
 use crate::{
     host::{Host, led_shards::LeaderShard},
@@ -23,9 +24,10 @@ use futures::{
 };
 use sojourn_consensus::{peers::RemoteRoster, shard::WriteError};
 use sojourn_core::{
-    Bug, Key, NamespaceId, NodeId, Outcome, Refusal, RegionId, Slot, SlotSet, State,
+    Bug, Key, NamespaceId, NodeId, Outcome, Record, Refusal, RegionId, Slot, SlotSet, State,
     change_feed::FeedCursor,
     change_stream::{Absorbed, Copying, Piece, Progress, Source, Span},
+    policy::Consistency,
     state::{HomeEpochs, Receipt},
     stream_admission::{
         StreamBlocked, accepted_homes, check_not_fenced, cleared_homes, must_await_fetch, unreconciled_homes,
@@ -237,7 +239,7 @@ impl Follower {
         let lacking = slots.without(stands);
         if stands.common(&slots) != *stands {
             self.copies.lose(self.source);
-            self.absorb(0, HomeEpochs::new(), (Piece::Bounded { slots }, Vec::new()), true).await?;
+            self.absorb(0, HomeEpochs::new(), (Piece::Bounded { slots }, Vec::new()), Urgency::Awaited).await?;
         }
         if !lacking.is_empty() {
             self.copy(node, cursor, (None, &lacking)).await?;
@@ -290,7 +292,7 @@ impl Follower {
             let believed = homes.clone();
             let as_of = if is_whole { as_of } else { 0 };
             let piece = Piece::Page { asked, begin, span, homes, replaces: false, records, elsewhere, held };
-            changed += self.absorb(as_of, believed, (piece, receipts), true).await?;
+            changed += self.absorb(as_of, believed, (piece, receipts), Urgency::Awaited).await?;
             let Some(until) = until else { return Ok(changed) };
             after = Some(until);
         }
@@ -302,7 +304,7 @@ impl Follower {
         as_of: u64,
         believed: HomeEpochs,
         (piece, receipts): (Piece, Vec<Receipt>),
-        is_awaited: bool,
+        urgency: Urgency,
     ) -> BoxFuture<'static, Result<u64, Ended>> {
         let world = self.directory.control_state();
         let (world, source, here) = (world.as_deref(), self.source, self.host.here());
@@ -320,11 +322,11 @@ impl Follower {
         let (absorbed, rest) =
             if self.host.env().planted_bugs.has(Bug::CursorApartFromData) { apart(absorbed) } else { (absorbed, None) };
         let led = self.led.clone();
-        let absorbing = led.absorb(absorbed, is_awaited);
+        let absorbing = led.absorb(absorbed, urgency.delay_max());
         Box::pin(async move {
             let mut outcome = absorbing.await?;
             if let Some(rest) = rest {
-                outcome = led.absorb(rest, is_awaited).await?;
+                outcome = led.absorb(rest, urgency.delay_max()).await?;
             }
             match outcome {
                 Outcome::Count(count) => Ok(count.unsigned_abs()),
@@ -334,6 +336,12 @@ impl Follower {
                 _superseded => Err(Ended::Superseded),
             }
         })
+    }
+
+    /// Whether this region reads a replica only with a lease from its home region, which is the source.
+    fn asks_primary(&self, key: &Key, record: &Record) -> bool {
+        record.home == self.source.region
+            && self.host.router.get().is_some_and(|router| router.consistency(key) == Consistency::Strong)
     }
 
     /// See [`accepted_homes`].
@@ -378,7 +386,7 @@ impl Follower {
             self.peers.notify(remote::TICK, node, &tick);
         };
         let (mut unpacker, mut parts) = (Unpacker::new().map_err(Ended::NoMemory)?, Vec::new());
-        let mut shedding = Shedding::default();
+        let (mut shedding, mut last_urgency) = (Shedding::default(), Urgency::Normal);
         let mut silent_at = Instant::now() + SILENCE_MAX;
         let pause = digest_schedule::pause(self.compare_every);
         // Streams start comparing at different times, to spread the load.
@@ -454,7 +462,7 @@ impl Follower {
                         if told != logged {
                             // The source continues from this cursor with other slots, so the cursor must be in the
                             // log.
-                            self.absorb(0, HomeEpochs::new(), (no_changes(logged, told), Vec::new()), true).await?;
+                            self.absorb(0, HomeEpochs::new(), (no_changes(logged, told), Vec::new()), Urgency::Awaited).await?;
                         }
                         return Err(Ended::Over);
                     };
@@ -474,7 +482,7 @@ impl Follower {
                     let acts = self.accepted_homes(acts)?;
                     if let Some(piece) = shedding.deletions(self, logged, &records)? {
                         if !piece.records().is_empty() {
-                            self.absorb(0, acts, (piece, receipts), false).await?;
+                            self.absorb(0, acts, (piece, receipts), Urgency::Normal).await?;
                         }
                         taken_bytes += body.len() as u64;
                         continue;
@@ -485,11 +493,18 @@ impl Follower {
                     told = next;
                     let (bytes, index, homes) = (body.len() as u64, next.index, self.vouched_homes(&acts));
                     let taken = TakenIn { bytes, index, echo_ms, is_awaited, end_index, homes, old_stores };
-                    if records.is_empty() && turned.is_empty() && next.index < logged.index + IDLE_ENTRIES_MAX {
+                    let urgency = match (is_awaited, echo_ms) {
+                        (true, _) => Urgency::Awaited,
+                        (false, None) if turned.is_empty() => Urgency::of(&records, &edits, |key, record| self.asks_primary(key, record)),
+                        (false, _) => Urgency::Normal,
+                    };
+                    // Confirmations and echoes count in order, so even a batch without changes hurries the touches before it.
+                    let follows_touches = std::mem::replace(&mut last_urgency, urgency) == Urgency::Touches && !taking.is_empty();
+                    if records.is_empty() && turned.is_empty() && !follows_touches && next.index < logged.index + IDLE_ENTRIES_MAX {
                         taking.push_back(Box::pin(std::future::ready(Ok(taken))));
                     } else {
                         let piece = Piece::Changes { after: logged, next, records, edits, turned };
-                        let absorbing = self.absorb(as_of, acts, (piece, receipts), is_awaited);
+                        let absorbing = self.absorb(as_of, acts, (piece, receipts), urgency);
                         logged = next;
                         taking.push_back(Box::pin(async move { absorbing.await.map(|_changed| taken) }));
                     }

@@ -13,5 +13,6 @@ mod latest;
 pub mod revocations;
 pub(crate) mod sender;
 mod shedding;
+mod urgency;
 
 pub use sender::StreamBounds;

@@ -7,7 +7,7 @@ use crate::raft::{Proposal, malformed, open_container};
 use bytes::Bytes;
 use sojourn_core::{Command, Key, Op, RegionId, Stamp, state::Edition, touch};
 use sojourn_proto::wire::{FORMAT_VERSION, Reader, Wire, WireError, Writer, put_varint};
-use std::{io, sync::Arc};
+use std::{io, sync::Arc, time::Duration};
 
 /// Commands of one caller that are logged together, in order, in one entry.
 #[derive(Clone, Debug)]
@@ -20,8 +20,8 @@ pub struct WriteBatch {
     touches: Option<Arc<[Command]>>,
     /// See [`WriteBatch::needs_lease`].
     is_told: bool,
-    /// See [`WriteBatch::is_patient`].
-    is_patient: bool,
+    /// See [`WriteBatch::delay_max`].
+    delay_max: Duration,
     /// See [`WriteBatch::settles`].
     settles: Option<RegionId>,
     /// See [`WriteBatch::begins_move`].
@@ -61,7 +61,7 @@ impl WriteBatch {
             keys,
             touches,
             is_told,
-            is_patient: false,
+            delay_max: Duration::ZERO,
             settles,
             begins_move,
             clears,
@@ -76,9 +76,9 @@ impl WriteBatch {
         self
     }
 
-    /// Marks the batch as patient: no client waits for it, so it may be logged a moment later together with others.
-    pub fn patient(mut self) -> Self {
-        self.is_patient = true;
+    /// See [`Self::delay_max`].
+    pub fn delayed_by_at_most(mut self, delay_max: Duration) -> Self {
+        self.delay_max = delay_max;
         self
     }
 
@@ -140,9 +140,9 @@ impl WriteBatch {
         self.bypasses_migration
     }
 
-    /// Whether the batch may wait a moment to share an entry with others, because no client waits for it.
-    pub fn is_patient(&self) -> bool {
-        self.is_patient
+    /// How long the batch may wait to share an entry with others. Zero if a client waits for it.
+    pub fn delay_max(&self) -> Duration {
+        self.delay_max
     }
 
     /// The commands, if all of them might be mere touches, which need not be logged.

@@ -2,7 +2,7 @@
 
 use super::{Claim, WriteError, entry::WriteBatch};
 use sojourn_core::Outcome;
-use std::{collections::VecDeque, time::Duration};
+use std::collections::VecDeque;
 use tokio::{sync::oneshot, time::Instant};
 
 /// A batch and the channel for its outcomes.
@@ -29,17 +29,18 @@ pub struct PendingEntry {
     pub bytes: usize,
     /// How many batches a client waits for.
     urgent: usize,
-    /// When the patient batches are due, if there are any.
+    /// When the first of the others is due, if there are any.
     due: Option<Instant>,
 }
 
 impl PendingEntry {
-    /// Adds a batch, which waits for at most `patience` if no client waits for it.
-    pub fn push(&mut self, waiting: Waiting, patience: Duration) {
-        if waiting.batch.is_patient() {
-            self.due.get_or_insert_with(|| Instant::now() + patience);
-        } else {
+    /// Adds a batch.
+    pub fn push(&mut self, waiting: Waiting) {
+        if waiting.batch.delay_max().is_zero() {
             self.urgent += 1;
+        } else {
+            let due = Instant::now() + waiting.batch.delay_max();
+            self.due = Some(self.due.map_or(due, |earlier| earlier.min(due)));
         }
         self.commands += waiting.batch.count() as usize;
         self.bytes += waiting.batch.bytes().len();
@@ -51,7 +52,7 @@ impl PendingEntry {
         let waiting = self.batches.pop_front()?;
         self.commands -= waiting.batch.count() as usize;
         self.bytes -= waiting.batch.bytes().len();
-        if !waiting.batch.is_patient() {
+        if waiting.batch.delay_max().is_zero() {
             self.urgent -= 1;
         }
         if self.batches.is_empty() {
@@ -69,29 +70,30 @@ impl PendingEntry {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::time::Duration;
     use tokio::time::advance;
 
     const PATIENCE: Duration = Duration::from_millis(10);
 
-    fn waiting(is_patient: bool) -> Waiting {
-        let batch = WriteBatch::new(&[]);
-        let batch = if is_patient { batch.patient() } else { batch };
+    fn waiting(delay_max: Duration) -> Waiting {
+        let batch = WriteBatch::new(&[]).delayed_by_at_most(delay_max);
         Waiting { batch, claim: None, answer: oneshot::channel().0 }
     }
 
     #[tokio::test(start_paused = true)]
     async fn what_nobody_waits_for_is_due_after_a_while_or_with_what_somebody_waits_for() {
         let mut held = PendingEntry::default();
-        held.push(waiting(true), PATIENCE);
+        held.push(waiting(PATIENCE * 10));
+        held.push(waiting(PATIENCE));
         let due = Instant::now() + PATIENCE;
         assert_eq!(held.may_wait_until(), Some(due));
         advance(PATIENCE / 2).await;
-        held.push(waiting(true), PATIENCE);
+        held.push(waiting(PATIENCE));
         assert_eq!(held.may_wait_until(), Some(due), "the first one counts");
-        held.push(waiting(false), PATIENCE);
+        held.push(waiting(Duration::ZERO));
         assert_eq!(held.may_wait_until(), None, "an entry is logged anyway");
         while held.pop().is_some() {}
-        held.push(waiting(true), PATIENCE);
+        held.push(waiting(PATIENCE));
         assert_eq!(held.may_wait_until(), Some(Instant::now() + PATIENCE), "what was logged counts no more");
     }
 }

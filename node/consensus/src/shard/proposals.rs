@@ -8,7 +8,7 @@
 //! entry waits that moment for them. Otherwise they would split into two groups that take turns, and every entry
 //! would carry half as many writes at the same price.
 //!
-//! Patient writes, for which no client waits, such as changes from other regions, wait until an entry is logged
+//! Writes for which no client waits, such as changes from other regions, wait until an entry is logged
 //! anyway: an entry costs three nodes far more than one more command in it.
 
 use super::{
@@ -73,7 +73,7 @@ impl Proposals {
         let mut gathering = None;
         loop {
             while let Ok(batch) = arrivals.try_recv() {
-                held.push(batch, self.options.patience);
+                held.push(batch);
             }
             while self.may_propose(&held, in_flight.len(), gathering.as_ref()) {
                 gathering = None;
@@ -101,7 +101,7 @@ impl Proposals {
                     gathering = self.gather(answered, &held);
                 }
                 arrival = arrivals.recv() => match arrival {
-                    Some(batch) => held.push(batch, self.options.patience),
+                    Some(batch) => held.push(batch),
                     None => return,
                 },
                 () = sleep_until(patience.unwrap_or_else(Instant::now)), if patience.is_some() => gathering = None,

@@ -46,8 +46,6 @@ pub struct ProposerOptions {
     pub gather: Duration,
     /// From this many concurrent commands on, the next entry waits like that.
     pub commands_gathered_min: usize,
-    /// How long patient batches wait at most if no other entry is logged.
-    pub patience: Duration,
     /// The most commands in one entry, unless a single batch has more.
     pub commands_per_entry_max: usize,
     /// The most bytes in one entry, unless a single batch has more. More than twice as many are logged in fragments of this size.
@@ -69,7 +67,6 @@ impl Default for ProposerOptions {
             bytes_pipelined_min: 128 << 10,
             gather: Duration::from_micros(100),
             commands_gathered_min: 8,
-            patience: Duration::from_millis(16),
             commands_per_entry_max: 1024,
             entry_bytes_max: 1 << 20,
             commands_waiting_max: 65_536,

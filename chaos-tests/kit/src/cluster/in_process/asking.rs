@@ -64,7 +64,7 @@ impl Region {
                                 piece,
                                 receipts: Vec::new(),
                             },
-                            true,
+                            Duration::ZERO,
                         )
                         .await;
                 }
