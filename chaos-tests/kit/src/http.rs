@@ -93,7 +93,10 @@ fn parse(answer: &str) -> anyhow::Result<Response> {
     let status = head.split(' ').nth(1).and_then(|status| status.parse().ok()).context("an answer without a status")?;
     let headers = head.lines().filter_map(|line| line.split_once(": "));
     let mut cookies = headers.filter(|(name, _)| name.eq_ignore_ascii_case("set-cookie"));
-    let cookie = cookies.next().and_then(|(_, value)| value.split(';').next().map(str::to_owned));
+    // Django sets that one before the session's at a login.
+    let cookie = cookies
+        .find(|(_, value)| !value.starts_with("csrftoken="))
+        .and_then(|(_, value)| value.split(';').next().map(str::to_owned));
     Ok(Response { status, cookie, body: body.to_owned() })
 }
 
