@@ -7,6 +7,15 @@ use std::{
     path::Path,
 };
 
+/// Refuses to measure the server of a debug build.
+pub(crate) fn ensure_optimised_server() -> anyhow::Result<()> {
+    anyhow::ensure!(
+        !cfg!(debug_assertions) || std::env::var_os("SOJOURN_BIN").is_some(),
+        "a debug build is no measure: run with `--release`, or name an optimised server in SOJOURN_BIN"
+    );
+    Ok(())
+}
+
 /// Tells whoever watches how far a run is.
 pub fn tell(line: &str) {
     // Nobody may be reading.

@@ -56,11 +56,7 @@ pub struct SitesArgs {
 /// # Errors
 /// Something is not installed, or a request fails that must not.
 pub fn run(args: &SitesArgs) -> anyhow::Result<()> {
-    let is_optimised = !cfg!(debug_assertions) || std::env::var_os("SOJOURN_BIN").is_some();
-    ensure!(
-        is_optimised,
-        "a debug build is no measure: run with `--release`, or name an optimised server in SOJOURN_BIN"
-    );
+    crate::figures::ensure_optimised_server()?;
     let mut world = Cluster::start(&Spec { nodes: args.nodes, ..Spec::default() }.in_three_regions(DELAY))?;
     let redis = Server::start(|address, directory| servers::redis(address, directory, &["--save", ""]))?;
     let mut table = table(&["application", "store", "requests/s", "page view at home", "login", "logout", "failed"], 2);

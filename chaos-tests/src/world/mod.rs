@@ -75,7 +75,9 @@ pub fn run(args: &WorldArgs) -> anyhow::Result<()> {
     }
     plan.destroys = args.destroys.unwrap_or(plan.destroys);
     plan.region_losses = args.region_losses.unwrap_or(plan.region_losses);
-    anyhow::ensure!(args.smoke || !cfg!(debug_assertions), "a debug build is no measure: run with `--release`");
+    if !args.smoke {
+        crate::figures::ensure_optimised_server()?;
+    }
     let report = measure(&plan, &mut tell)?;
     writeln!(stdout(), "{report}")?;
     save(args.json.as_deref(), &serde_json::to_string_pretty(&report)?)
