@@ -95,7 +95,7 @@ fn parse(answer: &str) -> anyhow::Result<Response> {
     let mut cookies = headers.filter(|(name, _)| name.eq_ignore_ascii_case("set-cookie"));
     // Django sets that one before the session's at a login.
     let cookie = cookies
-        .find(|(_, value)| !value.starts_with("csrftoken="))
+        .find(|(_, value)| !value.trim_start().starts_with("csrftoken="))
         .and_then(|(_, value)| value.split(';').next().map(str::to_owned));
     Ok(Response { status, cookie, body: body.to_owned() })
 }
