@@ -40,7 +40,7 @@ struct Arguments {
     /// Sessions that the loads go to, instead of the plan's number.
     #[arg(long)]
     sessions: Option<u64>,
-    /// Sessions that are held for `views`, `memory`, `restart`, `join` and `churn`, instead of the plan's number.
+    /// Sessions that are held for `views`, `idle`, `memory`, `restart`, `join` and `churn`, instead of the plan's number.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1_000..))]
     held: Option<u64>,
     /// Bytes per session for `memory`, instead of the plan's number.

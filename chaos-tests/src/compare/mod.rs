@@ -55,6 +55,7 @@ pub fn compare(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Report
             Part::Rates => report.rates.extend(rates::run(plan, tell)?),
             Part::Views => report.rates.extend(views::run(plan, tell)?),
             Part::Regions => report.regions = regions::run(plan, tell)?,
+            Part::Idle => report.idle = regions::idle(plan, tell)?,
             Part::Failover => report.failover = failover::run(plan, tell)?,
             Part::Memory => report.memory = memory::run(plan, tell)?,
             Part::Restart => report.restart = Some(restart::run(plan, tell)?),

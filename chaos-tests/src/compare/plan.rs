@@ -15,8 +15,10 @@ pub enum Part {
     Rates,
     /// Page views per second: `GET` and `EXPIRE`, with a save in place of every tenth `EXPIRE`.
     Views,
-    /// CPU, syncs, log bytes and WAN bytes per read, page view and save in three regions.
+    /// CPU, syncs, log bytes and WAN bytes per read, page view, save and unknown key, in one region and in three.
     Regions,
+    /// CPU and WAN bytes of three regions without requests, empty and with many sessions.
+    Idle,
     /// How long no write is acknowledged after a leader was killed.
     Failover,
     /// Memory per session.
@@ -36,8 +38,9 @@ pub enum Part {
 }
 
 impl Part {
-    /// All parts, in the order in which they run, but four: [`Part::Web`] needs crates that nothing else does, [`Part::Budget`]
-    /// is for those who work on Sojourn's speed, [`Part::Regions`] starts nine nodes, and [`Part::Churn`] takes long.
+    /// All parts, in the order in which they run, but five: [`Part::Web`] needs crates that nothing else does, [`Part::Budget`]
+    /// is for those who work on Sojourn's speed, [`Part::Regions`] and [`Part::Idle`] start nine nodes, and
+    /// [`Part::Churn`] takes long.
     pub const ALL: [Self; 8] =
         [Self::Syncs, Self::Rates, Self::Views, Self::Failover, Self::Memory, Self::Restart, Self::Join, Self::Secured];
 }
@@ -100,11 +103,11 @@ pub struct Plan {
     pub measured: Duration,
     /// How often a leader is killed.
     pub kills: usize,
-    /// How many sessions are held where page views, memory, a restart and a joining node are measured.
+    /// How many sessions are held where page views, idling, memory, a restart and a joining node are measured.
     pub sessions_held: u64,
     /// The size of their values where memory is measured.
     pub memory_value_bytes: usize,
-    /// How long sessions are left alone before [`Part::Views`].
+    /// How long sessions are left alone before [`Part::Views`] and [`Part::Idle`].
     pub idle_before_views: Duration,
     /// How long [`Part::Churn`] watches.
     pub churn: Duration,

@@ -91,8 +91,8 @@ pub(super) fn compare(
         }
         // Each round creates or views other sessions.
         *created += match workload.operation {
-            Operation::Create => CREATED_PER_ROUND,
-            Operation::View => workload.sessions / plan.rounds as u64,
+            Operation::Create | Operation::Miss => CREATED_PER_ROUND,
+            Operation::View | Operation::Extend => workload.sessions / plan.rounds as u64,
             Operation::Update | Operation::Get => 0,
         };
     }
@@ -118,8 +118,8 @@ const CREATED_PER_ROUND: u64 = 10_000_000;
 
 fn turn(running: &Running, workload: &Workload, plan: &Plan, created: u64) -> anyhow::Result<Turn> {
     let keys = match workload.operation {
-        Operation::Create => Keys::Counting(created),
-        Operation::View => Keys::Cycling(created, workload.sessions),
+        Operation::Create | Operation::Miss => Keys::Counting(created),
+        Operation::View | Operation::Extend => Keys::Cycling(created, workload.sessions),
         Operation::Update | Operation::Get => Keys::drawn(workload.sessions, workload.distribution),
     };
     let load = Load::new(workload.operation, keys, workload.value_bytes, workload.connections);

@@ -1,4 +1,4 @@
-//! What reads, page views and saves cost in three regions of three nodes. Benchmarks of one region hide most of it.
+//! What reads, page views, saves and idling cost in three regions of three nodes. Benchmarks of one region hide most of it.
 
 use super::Plan;
 use crate::{
@@ -15,17 +15,23 @@ use std::{
 };
 
 const VALUE_BYTES: usize = 1_000;
+const IDLE_VALUE_BYTES: usize = 150;
 const ONE_WAY: Duration = Duration::from_millis(80);
 
 /// The time that the other regions get to apply a load.
 const DRAIN: Duration = Duration::from_secs(1);
+
+/// Each lookup waits for a WAN round trip. With the usual connections, their cost would be lost in that of idling.
+const LOOKUP_CONNECTIONS_FACTOR: usize = 8;
 
 /// What one operation costs all nodes together, beyond what they use when idle.
 #[derive(Clone, Debug, Serialize)]
 pub struct RegionsCost {
     /// The operation.
     pub operation: &'static str,
-    /// Its rate.
+    /// How many regions the cluster has.
+    pub regions: usize,
+    /// The operation's rate.
     pub operations_per_s: f64,
     /// CPU time.
     pub cpu_us: f64,
@@ -39,35 +45,78 @@ pub struct RegionsCost {
     pub wan_bytes: f64,
 }
 
+/// What nine nodes use without requests.
+#[derive(Clone, Debug, Serialize)]
+pub struct IdleCost {
+    /// How many sessions each region holds.
+    pub sessions: u64,
+    /// CPU time, in percent of one core.
+    pub core_percent: f64,
+    /// Bytes sent between regions.
+    pub wan_bytes_per_s: f64,
+}
+
 /// CPU time in the other regions and at home, syncs, log bytes and WAN bytes.
 type Counters = [f64; 5];
 
 pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Vec<RegionsCost>> {
+    let one = Spec { place: plan.place.clone(), ..Spec::default() };
+    let three = one.clone().in_three_regions(ONE_WAY);
+    Ok([costs(plan, &one, tell)?, costs(plan, &three, tell)?].concat())
+}
+
+fn costs(plan: &Plan, spec: &Spec, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Vec<RegionsCost>> {
     let workload = plan.workloads.first().context("the plan has no workload")?;
-    let world =
-        Cluster::start(&Spec { nodes: 3, place: plan.place.clone(), ..Spec::default() }.in_three_regions(ONE_WAY))?;
+    let (world, regions) = (Cluster::start(spec)?, spec.regions.len());
     // As by default for page views that are minutes apart.
     configure(&world, &[("touch_interval", "always")])?;
     let (target, values) = (Target::of(&world.regions()[0]), Values::varied(VALUE_BYTES));
-    fill_pipelined(&target, workload.sessions, &values)?;
+    let sessions = fill_pipelined(&target, workload.sessions, &values)?;
     sleep(DRAIN + plan.measured);
     let ((), idle, idle_s) = used(&world, || {
         sleep(plan.measured);
         Ok(())
     })?;
     let measure = |operation: Operation| {
-        let keys = Keys::Cycling(0, workload.sessions);
-        let load = Load { operation, keys, values: values.clone(), connections: workload.connections };
+        let (keys, connections) = match operation {
+            Operation::Miss => (Keys::Counting(sessions), workload.connections * LOOKUP_CONNECTIONS_FACTOR),
+            _ => (Keys::Cycling(0, sessions), workload.connections),
+        };
+        let load = Load { operation, keys, values: values.clone(), connections };
         let stop = Stop::Operations(workload.sessions * plan.rounds as u64);
         let (measured, busy, busy_s) = used(&world, || load.run(&target, stop, || {}))?;
         let [remote_cpu_us, home_cpu_us, syncs, log_bytes, wan_bytes] =
             from_fn(|at| (busy[at] - idle[at] * busy_s / idle_s).max(0.0) / measured.operations as f64);
         let (operation, operations_per_s) = (operation.name(), measured.rate());
-        tell(&format!("{operation} in three regions: {operations_per_s:.0}/s"));
+        tell(&format!("{operation}, {regions} x 3 nodes: {operations_per_s:.0}/s"));
         let cpu_us = remote_cpu_us + home_cpu_us;
-        Ok(RegionsCost { operation, operations_per_s, cpu_us, home_cpu_us, syncs, log_bytes, wan_bytes })
+        Ok(RegionsCost { operation, regions, operations_per_s, cpu_us, home_cpu_us, syncs, log_bytes, wan_bytes })
     };
-    [Operation::Get, Operation::View, Operation::Update].into_iter().map(measure).collect()
+    [Operation::Get, Operation::Extend, Operation::View, Operation::Update, Operation::Miss]
+        .into_iter()
+        .map(measure)
+        .collect()
+}
+
+/// Measures three regions without requests: empty, and then with many sessions.
+pub(super) fn idle(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Vec<IdleCost>> {
+    let world = Cluster::start(&Spec { place: plan.place.clone(), ..Spec::default() }.in_three_regions(ONE_WAY))?;
+    let mut measure = |sessions| {
+        let ((), [remote_cpu_us, home_cpu_us, .., wan_bytes], seconds) = used(&world, || {
+            sleep(plan.measured);
+            Ok(())
+        })?;
+        let core_percent = (remote_cpu_us + home_cpu_us) / seconds / 1e4;
+        tell(&format!("idle with {sessions} sessions: {core_percent:.1}% of a core"));
+        anyhow::Ok(IdleCost { sessions, core_percent, wan_bytes_per_s: wan_bytes / seconds })
+    };
+    sleep(DRAIN);
+    let empty = measure(0)?;
+    let home = Target::of(&world.regions()[0]);
+    let sessions = fill_pipelined(&home, plan.sessions_held, &Values::varied(IDLE_VALUE_BYTES))?;
+    // Meanwhile the shards save and compact them.
+    sleep(plan.idle_before_views);
+    Ok(vec![empty, measure(sessions)?])
 }
 
 /// The result of `work`, by how much the counters grew, and in how many seconds.

@@ -1,8 +1,19 @@
 //! What was measured, as tables for people and as JSON for programs.
 
 use super::{
-    Participant, budget::Budget, churn::Churn, failover::Failover, join::Join, memory::Memory, rates::Rate,
-    ratios::Ratios, regions::RegionsCost, restart::Restart, secured::Secured, verify::Syncs, web::Web,
+    Participant,
+    budget::Budget,
+    churn::Churn,
+    failover::Failover,
+    join::Join,
+    memory::Memory,
+    rates::Rate,
+    ratios::Ratios,
+    regions::{IdleCost, RegionsCost},
+    restart::Restart,
+    secured::Secured,
+    verify::Syncs,
+    web::Web,
 };
 use crate::{figures::table, load::Delays};
 use comfy_table::Table;
@@ -20,8 +31,10 @@ pub struct Report {
     pub syncs: Vec<Syncs>,
     /// Rates and latencies.
     pub rates: Vec<Rate>,
-    /// Costs in three regions.
+    /// Costs in one region and in three.
     pub regions: Vec<RegionsCost>,
+    /// Three regions without requests.
+    pub idle: Vec<IdleCost>,
     /// How long writes stood still.
     pub failover: Vec<Failover>,
     /// Memory per session.
@@ -85,12 +98,22 @@ impl Report {
 
     fn regions_table(&self) -> Table {
         let mut table = table(
-            &["in three regions", "ops/s", "CPU us/op", "of it at home", "syncs/op", "log bytes/op", "WAN bytes/op"],
+            &[
+                "operation",
+                "regions",
+                "ops/s",
+                "CPU us/op",
+                "of it at home",
+                "syncs/op",
+                "log bytes/op",
+                "WAN bytes/op",
+            ],
             1,
         );
         for one in &self.regions {
             table.add_row([
                 one.operation.to_owned(),
+                one.regions.to_string(),
                 format!("{:.0}", one.operations_per_s),
                 format!("{:.0}", one.cpu_us),
                 format!("{:.0}", one.home_cpu_us),
@@ -107,6 +130,11 @@ impl Report {
         for one in &self.failover {
             let value = format!("{:.3} s, longest {:.3} s", one.median_s, one.max_s);
             table.add_row(["write gap after SIGKILL of a leader, median", one.store, &value]);
+        }
+        for one in &self.idle {
+            let value =
+                format!("{:.1}% of a core, {:.0} kB/s over the WAN", one.core_percent, one.wan_bytes_per_s / 1e3);
+            table.add_row([format!("nine idle nodes with {} sessions", one.sessions), "sojourn".to_owned(), value]);
         }
         for one in &self.memory {
             let value = format!("{:.0} bytes", one.bytes_per_session);

@@ -112,11 +112,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RespConnection<S> {
 
     /// See [`super::Operation::View`].
     pub async fn view(&mut self, key: &[u8; KEY_BYTES], value: &[u8]) -> anyhow::Result<()> {
-        self.get(key).await?;
         self.views += 1;
-        if self.views.is_multiple_of(10) {
-            return self.set(key, value).await;
+        if !self.views.is_multiple_of(10) {
+            return self.extend(key).await;
         }
+        self.get(key).await?;
+        self.set(key, value).await
+    }
+
+    /// Reads a session and extends it.
+    pub async fn extend(&mut self, key: &[u8; KEY_BYTES]) -> anyhow::Result<()> {
+        self.get(key).await?;
         self.out.clear();
         encode(&[b"EXPIRE", key, self.lifetime_s.as_bytes()], &mut self.out);
         self.write(Glance::Number(1)).await
@@ -149,10 +155,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RespConnection<S> {
 
     /// Reads a session.
     pub async fn get(&mut self, key: &[u8; KEY_BYTES]) -> anyhow::Result<()> {
+        self.read(key, |reply| matches!(reply, Glance::Bytes(_))).await
+    }
+
+    /// Reads a key that does not exist.
+    pub async fn miss(&mut self, key: &[u8; KEY_BYTES]) -> anyhow::Result<()> {
+        self.read(key, |reply| reply == Glance::Nothing).await
+    }
+
+    async fn read(&mut self, key: &[u8; KEY_BYTES], is_expected: fn(Glance<'_>) -> bool) -> anyhow::Result<()> {
         self.out.clear();
         encode(&[b"GET", key], &mut self.out);
         self.send().await?;
-        self.answer(|reply| ensure_is(reply, matches!(reply, Glance::Bytes(_)))).await
+        self.answer(|reply| ensure_is(reply, is_expected(reply))).await
     }
 
     /// Waits for one reply, looks at it and forgets it.

@@ -25,6 +25,10 @@ pub enum Operation {
     Get,
     /// Reads a session and extends it; every tenth is saved instead. Only for the Redis protocol without TLS.
     View,
+    /// The same without saves.
+    Extend,
+    /// Reads a session that is not there. Only for the Redis protocol without TLS.
+    Miss,
 }
 
 impl Operation {
@@ -35,6 +39,8 @@ impl Operation {
             Self::Update => "update",
             Self::Get => "get",
             Self::View => "view",
+            Self::Extend => "view without saves",
+            Self::Miss => "unknown key",
         }
     }
 }
@@ -130,7 +136,11 @@ impl Connection {
         let write = operation != Operation::Get;
         match self {
             Self::Resp(connection) if operation == Operation::View => connection.view(key, value).await,
-            _ if operation == Operation::View => anyhow::bail!("page views need the Redis protocol without TLS"),
+            Self::Resp(connection) if operation == Operation::Extend => connection.extend(key).await,
+            Self::Resp(connection) if operation == Operation::Miss => connection.miss(key).await,
+            _ if matches!(operation, Operation::View | Operation::Extend | Operation::Miss) => {
+                anyhow::bail!("the operation `{}` needs the Redis protocol without TLS", operation.name())
+            }
             Self::Resp(connection) if write => connection.set(key, value).await,
             Self::Resp(connection) => connection.get(key).await,
             Self::Secured(connection) if write => connection.set(key, value).await,

@@ -1,6 +1,6 @@
 //! The comparison itself, with tiny counts: that every store starts, syncs, answers and is ended.
 
-use sojourn_chaos_tests::compare::{Part, Plan, compare};
+use sojourn_chaos_tests::compare::{Part, Plan, Report, compare};
 use sojourn_test_kit::skip;
 
 #[test]
@@ -40,8 +40,10 @@ fn sessions_expire_as_fast_as_they_are_created_under_churn() -> anyhow::Result<(
 #[ignore = "a benchmark: run by .ci/full"]
 fn a_page_view_in_three_regions_logs_less_than_a_save() -> anyhow::Result<()> {
     let _cpu = sojourn_test_kit::budget::reserve_all();
-    let plan = Plan { stores: Vec::new(), parts: vec![Part::Regions], ..Plan::smoke(std::env::temp_dir()) };
-    let costs = compare(&plan, &mut |_| {})?.regions;
-    assert!(costs.len() == 3 && costs.is_sorted_by(|less, more| less.log_bytes < more.log_bytes), "{costs:?}");
+    let plan = Plan { stores: Vec::new(), parts: vec![Part::Regions, Part::Idle], ..Plan::smoke(std::env::temp_dir()) };
+    let Report { regions: costs, idle, .. } = compare(&plan, &mut |_| {})?;
+    let logged = |name| costs.iter().find(|it| (it.operation, it.regions) == (name, 3)).map(|it| it.log_bytes);
+    assert!(["get", "view", "update"].map(logged).is_sorted_by(|less, more| less < more), "{costs:?}");
+    assert!(idle.len() == 2 && idle.iter().all(|it| it.core_percent > 0.0 && it.wan_bytes_per_s > 0.0), "{idle:?}");
     Ok(())
 }
