@@ -69,7 +69,9 @@ impl RemoteRequests {
             || !migration_of(&self.store.region(), &key).is_some_and(Migration::has_only_migrated_sessions);
         match purpose {
             ReadPurpose::Lease(intent) if self.store.host.router.get().is_some_and(|router| router.reserves(&key)) => {
-                self.store.read_directly(read(Query::GetLeased { key, projection, by: region, intent }))
+                let (route, lookup) =
+                    (self.store.route.clone(), Query::GetLeased { key, projection, by: region, intent });
+                Box::pin(async move { route.read_coalesced(read(lookup), false, None).await })
             }
             ReadPurpose::Record | ReadPurpose::Lease(_) if self.store.migration.is_migrated_by(region, &key) => {
                 self.store.read_directly(read(Query::GetAtHome { key, projection }))

@@ -49,7 +49,9 @@ pub(crate) fn is_immediate(view: &LeaderView<'_>, query: &Query) -> bool {
     let (key, token) = match query {
         Query::Get { key, .. } => (key, None),
         Query::GetSince { key, token, .. } => (key, *token),
-        other => return !matches!(other, Query::GetAtHome { .. } | Query::GetLeased { .. }),
+        // Only a lookup that finds nothing. One that finds a session may have to recall a third region's lease.
+        Query::GetLeased { key, .. } => return view.record(key).is_none(),
+        other => return !matches!(other, Query::GetAtHome { .. }),
     };
     plan_read(view, key, token).is_local()
 }

@@ -1,7 +1,9 @@
 //! Single requests that are ready together share a batch, but not their results or their fate.
 
 use super::*;
+use crate::pipeline::remote_requests::{ReadPurpose, RemoteRequests};
 use futures::future::join_all;
+use sojourn_core::key_leases::Intent;
 
 const CLIENTS: u64 = 40;
 
@@ -105,5 +107,28 @@ async fn with_other_regions_local_writes_share_calls_and_remote_ones_leave_the_b
     assert_eq!(other.0.load(Ordering::Relaxed), REMOTE);
     for number in 0..CLIENTS {
         assert_eq!(pipeline.read_one(None, get(number)).await.map(stored), Ok(number));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn lookups_of_other_regions_share_calls_and_those_that_find_a_session_get_it() {
+    const FOUND: u64 = 3;
+    let (world, shard, leader) = start(95).await;
+    let store = world.node(leader % 3 + 1).store.clone();
+    store.write((0..FOUND).map(save).collect()).await;
+    world.connect(Arc::new(super::leases::Elsewhere::default()));
+    let requests = RemoteRequests { store: store.clone() };
+    let look_up =
+        |number| requests.read_for(RegionId(1), (tagged(number), Projection::Whole), ReadPurpose::Lease(Intent::Read));
+    let calls = || store.route.backpressure.of(shard).ask();
+    let before = calls();
+    let answers = join_all((0..CLIENTS).rev().map(look_up)).await;
+    assert!(calls() - before < 6 + FOUND);
+    for (number, answer) in (0..CLIENTS).rev().zip(answers) {
+        match &answer[..] {
+            [Ok(Answer::Seen { view: Some(_), .. })] if number < FOUND => {}
+            [Ok(Answer::Leased { view: None, .. })] if number >= FOUND => {}
+            _ => panic!("{number}: {answer:?}"),
+        }
     }
 }

@@ -4,6 +4,7 @@
 //! A request that would delay the others leaves the batch and goes alone. The leader finds that out, as it does for a pipeline.
 //!
 //! With other regions, a write shares only its first attempt. It keeps its own request id, and waits through a failover by itself.
+//! Their lookups join the batches of reads here. They cross the WAN one by one, so that a slow one never delays another's answer.
 
 mod queues;
 
@@ -54,8 +55,8 @@ impl ShardRouter {
         early: Report<'_, Answer>,
     ) -> Results<Answer> {
         let in_flight = self.coalescer.reads.enter();
-        if let [Read { shard: None, query: query @ (Query::Get { key, .. } | Query::GetSince { key, .. }) }] =
-            &reads[..]
+        if let [Read { shard: None, query }] = &reads[..]
+            && let Query::Get { key, .. } | Query::GetSince { key, .. } | Query::GetLeased { key, .. } = query
             && in_flight.should_join()
             && self.host.peers.supports(local::READ_IMMEDIATE)
             && let Some(shard) = self.host.agreed().map(|region| region.slots.shard(key.slot()))
