@@ -185,7 +185,10 @@ fn active_users_stay_logged_in_after_a_forced_failover(cluster: &Cluster) {
     for port in [NA, EU] {
         until("the idle sessions expire", || cluster.served_at(port, &format!("EXISTS{idle}")) == ":0");
     }
-    assert_eq!(cluster.json(&["region", "conflicts"]), Value::Array(Vec::new()));
+    // Only the writes that the deletes have erased are conflicts. No expiry is one.
+    let conflicts: Vec<Value> = serde_json::from_value(cluster.json(&["region", "conflicts"])).expect("a list");
+    assert_eq!(conflicts.len(), COUNT);
+    assert!(conflicts.iter().all(|it| it["kept"] == "mine" && it["mine"]["life"] == "destroyed"), "{conflicts:?}");
 }
 
 in_new_and_upgraded_clusters!(

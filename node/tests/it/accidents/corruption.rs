@@ -46,12 +46,14 @@ fn has_finding(world: &Cluster, kind: &str) -> bool {
 
 /// Waits until a node has verified its files, and makes it answer for the sessions.
 fn let_serve(world: &Cluster, node: u16) {
-    until("the node is sound", || {
-        let is_scrubbed = metric(world, node, "last_scrub_timestamp_seconds") > Some(0.0);
-        let other = 10 * ((node + 1) % 3) + 2;
-        is_scrubbed
-            && metric(world, node, "storage_corrupt") == Some(0.0)
-            && world.run_at(other, &["cluster", "ok-to-stop"]).code == 0
+    sojourn_test_kit::until_seen("the node is sound", || {
+        let [scrubbed, corrupt] =
+            ["last_scrub_timestamp_seconds", "storage_corrupt"].map(|name| metric(world, node, name));
+        if !(scrubbed > Some(0.0) && corrupt == Some(0.0)) {
+            return Err(format!("scrubbed at {scrubbed:?}, corrupt: {corrupt:?}"));
+        }
+        let said = world.run_at(10 * ((node + 1) % 3) + 2, &["cluster", "ok-to-stop"]);
+        if said.code == 0 { Ok(()) } else { Err(said.out + &said.err) }
     });
     for shard in ["0", "1"] {
         until("it leads", || world.run(&["cluster", "transfer-leader", shard, &format!("na-{node}")]).code == 0);

@@ -105,8 +105,10 @@ fn a_survivor_that_is_behind_the_other_regions_takes_their_writes_back() {
         assert_eq!(world.answer_at(na(0), &format!("GET sess:{id}")), value, "{id}");
     }
     set(na(0), "saved", "later");
-    set(na(0), "created", "later");
+    // In the same slot, so that it follows the save in its stream. Each shard resumes its streams by itself.
+    let created = "{sess:saved}";
+    set(na(0), created, "later");
     until("eu has replicas of these", || world.redis_at(eu(0), "DBSIZE") == ":5");
     world.dev(&["kill", "na-0"]).done();
-    ["saved", "created"].into_iter().for_each(|id| has(eu(1), id, "later"));
+    ["saved", created].into_iter().for_each(|id| has(eu(1), id, "later"));
 }

@@ -336,7 +336,7 @@ fn a_stream_lags(ward: &Ward) {
     }
     let problem = format!("Replication from {one} to {other} is behind by ");
     ward.mend(("warning", "lag"), &problem, &format!("sojourn dev wan heal {one}-{other} --fully"));
-    ward.is_well("with two links cut");
+    ward.named(("warning", "link_relayed"), middle);
     ward.world.dev(&["wan", "heal"]).done();
 }
 
