@@ -2,6 +2,7 @@
 
 use super::Plan;
 use crate::{
+    figures::median,
     load::{Keys, Load, Operation, Stop, Target, Values, fill_pipelined},
     sites::configure,
 };
@@ -73,10 +74,7 @@ fn costs(plan: &Plan, spec: &Spec, tell: &mut dyn FnMut(&str)) -> anyhow::Result
     let (target, values) = (Target::of(&world.regions()[0]), Values::varied(VALUE_BYTES));
     let sessions = fill_pipelined(&target, workload.sessions, &values)?;
     sleep(DRAIN + plan.measured);
-    let ((), idle, idle_s) = used(&world, || {
-        sleep(plan.measured);
-        Ok(())
-    })?;
+    let (idle, idle_s) = at_rest(&world, plan.measured)?;
     let measure = |operation: Operation| {
         let (keys, connections) = match operation {
             Operation::Miss => (Keys::Counting(sessions), workload.connections * LOOKUP_CONNECTIONS_FACTOR),
@@ -101,22 +99,34 @@ fn costs(plan: &Plan, spec: &Spec, tell: &mut dyn FnMut(&str)) -> anyhow::Result
 /// Measures three regions without requests: empty, and then with many sessions.
 pub(super) fn idle(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Vec<IdleCost>> {
     let world = Cluster::start(&Spec { place: plan.place.clone(), ..Spec::default() }.in_three_regions(ONE_WAY))?;
+    let per_second = |_round| {
+        let (counters, seconds) = at_rest(&world, plan.measured)?;
+        anyhow::Ok(counters.map(|grown| grown / seconds))
+    };
     let mut measure = |sessions| {
-        let ((), [remote_cpu_us, home_cpu_us, .., wan_bytes], seconds) = used(&world, || {
-            sleep(plan.measured);
-            Ok(())
-        })?;
-        let core_percent = (remote_cpu_us + home_cpu_us) / seconds / 1e4;
+        // The median leaves out a round in which the shards still save the load.
+        let rounds: Vec<Counters> = (0..plan.rounds).map(per_second).collect::<Result<_, _>>()?;
+        let [remote_cpu_us, home_cpu_us, .., wan_bytes_per_s]: Counters =
+            from_fn(|at| median(rounds.iter().map(|round| round[at]).collect()));
+        let core_percent = (remote_cpu_us + home_cpu_us) / 1e4;
         tell(&format!("idle with {sessions} sessions: {core_percent:.1}% of a core"));
-        anyhow::Ok(IdleCost { sessions, core_percent, wan_bytes_per_s: wan_bytes / seconds })
+        anyhow::Ok(IdleCost { sessions, core_percent, wan_bytes_per_s })
     };
     sleep(DRAIN);
     let empty = measure(0)?;
     let home = Target::of(&world.regions()[0]);
     let sessions = fill_pipelined(&home, plan.sessions_held, &Values::varied(IDLE_VALUE_BYTES))?;
-    // Meanwhile the shards save and compact them.
     sleep(plan.idle_before_views);
     Ok(vec![empty, measure(sessions)?])
+}
+
+/// By how much the counters grow without requests, and in how many seconds.
+fn at_rest(world: &Cluster, time: Duration) -> anyhow::Result<(Counters, f64)> {
+    let ((), counters, seconds) = used(world, || {
+        sleep(time);
+        Ok(())
+    })?;
+    Ok((counters, seconds))
 }
 
 /// The result of `work`, by how much the counters grew, and in how many seconds.
