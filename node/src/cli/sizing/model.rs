@@ -1,6 +1,6 @@
 //! What a world needs, reckoned from figures that were measured. Nobody is asked.
 //!
-//! The constants come from docs/performance.md, and the times from its slower machine. When they change, update the examples in docs/sizing.md.
+//! The constants come from `compare`, and the times from two 2.0 GHz Xeon cores. When they change, update the examples in docs/sizing.md.
 
 use serde::Serialize;
 use sojourn_cluster::pipeline::memory_guard::{SESSION_OVERHEAD_BYTES, SESSIONS_PERCENT};
@@ -250,7 +250,7 @@ mod tests {
         assert_eq!(smallest(&demand(1_000_000_000_000, 1_000), MACHINE), None);
     }
 
-    /// The peaks in docs/performance.md, and the restarts on its slower machine. A node refuses new sessions at 80% of its memory.
+    /// The peaks and restarts of `compare --full --only churn`, in builds up to 0.5.0. A node refuses new sessions at 80% of its memory.
     #[test]
     fn the_estimates_cover_the_measured_churn() {
         for (sessions, memory_mib, disk_mib, start_s) in [(1_000_000, 628, 713, 5.9), (10_000_000, 3241, 2622, 18.5)] {
