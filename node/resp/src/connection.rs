@@ -35,8 +35,9 @@ use bytes::{Buf, BytesMut};
 use futures::FutureExt;
 use sojourn_cluster::backend::failover_wait::FailoverWait;
 use std::{
+    future::poll_fn,
     io,
-    pin::Pin,
+    pin::{Pin, pin},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -90,6 +91,8 @@ pub struct Connection<S> {
     patience: Patience,
     turns: Turns,
     failover: FailoverWait,
+    /// When the last process pause began that `failover` was told of.
+    last_pause: Option<Instant>,
     /// Kept between requests: postponing a timer is cheaper than starting one.
     timer: Pin<Box<Sleep>>,
 }
@@ -137,6 +140,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
             patience: Patience::default(),
             turns: Turns::default(),
             failover: FailoverWait::default(),
+            last_pause: None,
             timer: Box::pin(sleep(GIVES_UP_AFTER)),
         }
     }
@@ -208,6 +212,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
             return Ok(Ran::All);
         }
         self.session.refresh(&self.server.backend.region());
+        self.note_pause();
         let mut now = Instant::now();
         while !self.session.closing {
             let known = self.session.namespace.is_some();
@@ -295,6 +300,14 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
         Ok(Ran::All)
     }
 
+    /// Only the first requests after a process pause can be from before its end, and those that have queued behind them.
+    fn note_pause(&mut self) {
+        if let Some(began) = self.server.pauses.recent().filter(|began| self.last_pause != Some(*began)) {
+            self.last_pause = Some(began);
+            self.failover.note_pause(began.into());
+        }
+    }
+
     /// Takes in what else has arrived, if the last read had no room for it, so that its requests join the batch. An end or
     /// an error of the stream is left for [`Self::wait`] to find: the requests that came before it are run first.
     fn read_on(&mut self) -> bool {
@@ -353,7 +366,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
             self.tell_changed();
             self.write_out().await?;
             // The connection has to get to its messages, which include the node's shutdown.
-            if ran.is_ok() && !has_left && self.inbox.is_empty() && !self.server.pauses.was_paused_recently() {
+            if ran.is_ok() && !has_left && self.inbox.is_empty() && self.server.pauses.recent().is_none() {
                 ran = self.run_requests(true).await.map(drop);
             }
             if !self.reply.is_empty() || self.batch.is_empty() {
@@ -447,20 +460,24 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
         let held = bytes + self.session.transaction.as_ref().map_or(0, |transaction| transaction.bytes);
         let read = async {
             let _charge = (held >= SMALL_BYTES).then(|| self.server.buffers.charge_blocked(&self.session.client, held));
-            self.stream.read_buf(&mut self.input).await
+            let (mut read, mut has_waited) = (pin!(self.stream.read_buf(&mut self.input)), false);
+            let read = poll_fn(|context| {
+                let polled = read.poll_unpin(context);
+                has_waited |= polled.is_pending();
+                polled
+            });
+            (read.await, has_waited)
         };
         tokio::select! {
             biased;
-            read = read => match read? {
+            (read, has_waited) = read => match read? {
                 0 => Err(End::Quietly),
                 bytes => {
                     self.is_filled = self.input.len() == self.input.capacity();
                     self.server.stats.bytes_in.add(bytes as u64);
-                    let was_paused = self.server.pauses.was_paused_recently();
-                    self.failover.note_idle();
-                    self.failover.set_overdue(was_paused);
+                    self.failover.note_idle(!has_waited || self.input.len() > bytes);
                     self.failover.note_oldest_request(tokio::time::Instant::now());
-                    if was_paused && self.has_disconnected().await? {
+                    if self.server.pauses.recent().is_some() && self.has_disconnected().await? {
                         tracing::info!(client = self.session.client.id, "dropping requests: client disconnected during a process pause");
                         return Err(End::Quietly);
                     }

@@ -34,6 +34,7 @@ mod packages;
 mod page_views;
 mod planned_failover;
 mod process;
+mod process_pause;
 mod refuse;
 mod region_faults;
 mod region_lifecycle;

@@ -12,6 +12,10 @@ const REMEMBERED_FOR: Duration = Duration::from_secs(10);
 /// For how long after a wait a connection's requests count as delayed: they have queued behind it, or save what it has read.
 const DELAYED_FOR: Duration = Duration::from_secs(2);
 
+/// A save that may have been queued for less in a paused process is applied, as any slow request's is. Such pauses are common on a
+/// busy machine, and nobody knows which requests are older than they are.
+const LONG_PAUSE: Duration = Duration::from_secs(3);
+
 /// How many keys a connection remembers.
 const KEYS_MAX: usize = 16_384;
 
@@ -29,6 +33,8 @@ struct History {
     gave_up: Option<Instant>,
     oldest_request: Option<Instant>,
     held_since: Option<Instant>,
+    /// When a process pause began during which the latest requests may have been sent, and when they were read.
+    pause: Option<(Instant, Instant)>,
     is_overdue: bool,
     has_disconnected: bool,
     last_write: Option<(Key, Token)>,
@@ -47,6 +53,15 @@ impl History {
     fn delayed_since(&self) -> Option<Instant> {
         self.delayed.filter(|(_, last)| last.elapsed() < DELAYED_FOR).map(|(since, _)| since)
     }
+
+    /// A busy connection may never be idle, so the pause is also forgotten with time.
+    fn recent_pause(&self) -> Option<(Instant, Instant)> {
+        self.pause.filter(|(_, read)| read.elapsed() < DELAYED_FOR || self.delayed_since().is_some())
+    }
+
+    fn long_pause_began(&self) -> Option<Instant> {
+        self.recent_pause().filter(|(began, read)| *read >= *began + LONG_PAUSE).map(|(began, _)| began)
+    }
 }
 
 impl FailoverWait {
@@ -64,7 +79,8 @@ impl FailoverWait {
     pub fn note_oldest_request(&self, arrived: Instant) {
         let mut history = self.0.lock();
         history.oldest_request = Some(arrived);
-        if history.last_delete < Some(arrived) && history.held_since.is_none() && history.delayed_since().is_none() {
+        let is_delayed = history.held_since.or(history.delayed_since()).or(history.long_pause_began()).is_some();
+        if history.last_delete < Some(arrived) && !is_delayed {
             history.deleted.clear();
         }
     }
@@ -74,8 +90,19 @@ impl FailoverWait {
         self.0.lock().held_since = since;
     }
 
+    /// Notes that the requests that start next may have been sent during a process pause, which `began` then.
+    pub fn note_pause(&self, began: Instant) {
+        self.0.lock().pause = Some((began, Instant::now()));
+    }
+
+    pub(crate) fn follows_pause(&self) -> bool {
+        self.0.lock().recent_pause().is_some()
+    }
+
+    /// Whether this node itself has held the requests: for admission, or in a long pause.
     pub(crate) fn is_held(&self) -> bool {
-        self.0.lock().held_since.is_some()
+        let history = self.0.lock();
+        history.held_since.or(history.long_pause_began()).is_some()
     }
 
     /// Keeps requests that an outage has delayed marked as such through a wait for admission, which `began` then.
@@ -89,10 +116,10 @@ impl FailoverWait {
         self.0.lock().oldest_request.map_or(Duration::ZERO, |arrived| arrived.elapsed())
     }
 
-    /// Sets whether the requests that start next may be old: they were sent before a process pause, or have queued behind one that
-    /// waited in vain. They do not wait for their region to reconnect, because their users may have moved on.
-    pub fn set_overdue(&self, is_overdue: bool) {
-        self.0.lock().is_overdue = is_overdue;
+    /// Notes that a request has waited in vain. Those behind it do not wait for their region to reconnect, because their users may
+    /// have moved on.
+    pub(crate) fn note_overdue(&self) {
+        self.0.lock().is_overdue = true;
     }
 
     pub(crate) fn is_overdue(&self) -> bool {
@@ -130,11 +157,13 @@ impl FailoverWait {
         }
     }
 
-    /// Notes that all requests have been answered.
-    pub fn note_idle(&self) {
+    /// Notes that all requests have been answered. `has_backlog` says that the next ones had arrived by then.
+    pub fn note_idle(&self, has_backlog: bool) {
         let mut history = self.0.lock();
         history.has_been_idle = true;
+        history.is_overdue = false;
         history.held_since = None;
+        history.pause = history.recent_pause().filter(|_| has_backlog);
         if history.delayed_since().is_none() {
             history.awaited.clear();
         }
@@ -156,7 +185,8 @@ impl FailoverWait {
         self.0.lock().awaited.remove(key);
     }
 
-    /// By how much an outage may have delayed a save of `key` that starts now. A script can queue behind those of other connections.
+    /// By how much an outage or this node may have delayed a save of `key` that starts now. A script can queue behind those of
+    /// other connections.
     pub(crate) fn delay(&self, key: &Key, connectivity: Connectivity) -> Option<Duration> {
         let history = self.0.lock();
         let behind_wait = history.delayed_since().filter(|_| !history.has_been_idle || history.awaited.contains(key));
@@ -164,7 +194,7 @@ impl FailoverWait {
             connectivity.is_cut_off() || connectivity == Connectivity::Recovering && at.elapsed() >= HICCUP
         };
         let by_outage = behind_wait.or(history.oldest_request.filter(may_be_delayed));
-        by_outage.into_iter().chain(history.held_since).min().map(|since| since.elapsed())
+        [by_outage, history.held_since, history.long_pause_began()].into_iter().flatten().min().map(|at| at.elapsed())
     }
 
     /// Whether a delayed request has concerned a session under `key`, and its client has had no chance to see another one there.

@@ -61,7 +61,7 @@ impl ShardRouter {
         let Some(mut waiter) = Waiter::new(self, shard, commands.iter().flat_map(Command::keys).collect(), age) else {
             return self.through_handover(shard, age, || self.write_served(target, commands, age)).await;
         };
-        waiter.is_write = true;
+        waiter.note_writes(commands);
         waiter.until_served().await.map_err(|error| error.of_write(false))?;
         let written = async {
             let mut outcomes = self.write_until_answered(&mut waiter, commands, age).await?;

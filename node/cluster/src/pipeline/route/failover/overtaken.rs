@@ -16,7 +16,7 @@ impl ShardRouter {
     /// Marks the saves among a client's commands, if its connection is delayed.
     pub(in crate::pipeline::route) fn mark_delayed(&self, commands: &mut [Command]) {
         let Some(connection) = FailoverWait::current() else { return };
-        // In a single region, only admission control delays saves.
+        // In a single region, only admission control and process pauses delay saves.
         if self.host.router.get().is_none()
             && !connection.is_held()
             && commands.iter().all(|it| matches!(it.op, Op::Set { .. }))

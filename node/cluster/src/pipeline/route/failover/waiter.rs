@@ -8,7 +8,7 @@ use crate::{
 };
 use futures::future::Either;
 use sojourn_core::{
-    Key, Record, RegionId, ShardId,
+    Command, Condition, Key, Op, Record, RegionId, ShardId,
     lease::Connectivity,
     request_routing::retry::{Cause, Client, Decision, Exposure, Sharing, Situation},
     timing::{HICCUP, OUTDATED, RECONNECT},
@@ -29,10 +29,10 @@ pub(super) struct Waiter<'a> {
     pub shard: ShardId,
     pub keys: Vec<&'a Key>,
     pub connection: FailoverWait,
-    pub is_write: bool,
+    is_write: bool,
     health: &'a Health,
     age: &'a RequestAge,
-    /// See [`FailoverWait::set_overdue`].
+    /// See [`Client::Overdue`].
     is_overdue: bool,
     has_met_outage: bool,
     /// Set by the first wait. The first attempt may queue for longer, behind a bulk load.
@@ -77,6 +77,26 @@ impl<'a> Waiter<'a> {
             place,
             failing,
         })
+    }
+
+    /// Makes this the waiter of a write.
+    pub fn note_writes(&mut self, commands: &[Command]) {
+        self.is_write = true;
+        self.is_overdue |= self.connection.follows_pause() && commands.iter().any(|it| self.may_overwrite(it));
+    }
+
+    /// Whether a late command could replace what its user has saved elsewhere since.
+    fn may_overwrite(&self, command: &Command) -> bool {
+        let mut overwrites = false;
+        command.op.each_step(&command.key, &mut |key, op| {
+            overwrites |= match op {
+                Op::Read { .. } | Op::GetExpire { .. } | Op::SetExpiry { .. } => false,
+                Op::Set { condition: Condition::IfAbsent, .. } => false,
+                Op::Run { .. } => true,
+                op => !op.deletes() && (!self.has_replica() || self.replica(key).is_some()),
+            };
+        });
+        overwrites
     }
 
     /// Repeats a read until it has an answer, or the policy gives up.
@@ -164,7 +184,7 @@ impl<'a> Waiter<'a> {
                 }
                 Decision::Fail => {
                     if situation.awaits_own_region() && cause != Cause::Refusal {
-                        self.connection.set_overdue(true);
+                        self.connection.note_overdue();
                     }
                     break;
                 }

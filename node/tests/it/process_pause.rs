@@ -1,0 +1,86 @@
+//! Requests that queue in a frozen node, from clients that stay connected. No command under test is retried.
+
+use sojourn_test_kit::{
+    cluster::{Cluster, eu, na},
+    until,
+};
+use std::{
+    io::{BufRead, BufReader, Write},
+    net::TcpStream,
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+const REFUSED: &str = "a session with this id was destroyed";
+
+struct Client(BufReader<TcpStream>);
+
+impl Client {
+    fn connect(cluster: &Cluster, port: u16) -> Self {
+        let stream = TcpStream::connect(cluster.at(port)).expect("connected");
+        stream.set_read_timeout(Some(Duration::from_secs(30))).expect("set");
+        Self(BufReader::new(stream))
+    }
+
+    fn send(&mut self, commands: &str) {
+        self.0.get_mut().write_all(format!("{commands}\r\n").as_bytes()).expect("sent");
+    }
+
+    fn reply(&mut self) -> String {
+        let mut line = String::new();
+        self.0.read_line(&mut line).expect("a reply");
+        if line.starts_with('$') && !line.starts_with("$-1") { self.reply() } else { line.trim_end().to_owned() }
+    }
+}
+
+/// Sends each command on a connection of its own.
+fn queue<const N: usize>(cluster: &Cluster, port: u16, commands: [&str; N]) -> [Client; N] {
+    commands.map(|command| {
+        let mut client = Client::connect(cluster, port);
+        client.send(command);
+        client
+    })
+}
+
+/// The sleep is longer than the time for which a node can be cut off before it counts as isolated.
+#[test]
+fn a_region_that_resumes_answers_its_queue_and_undoes_no_logout() {
+    let cluster = &crate::spec_with_defaults("na,eu,apac", 1).flags(&["--wan-delay", "80ms"]).dev();
+    assert_eq!(cluster.served_at(eu(0), "MSET s:read 1 s:touched 1 s:ended 1 s:gone alice s:reused alice"), "+OK");
+    until("they are replicated", || cluster.redis_at(na(0), "KEYS s:*") == "*5");
+    cluster.dev(&["stop", "eu-0"]).done();
+    let thaw = Instant::now() + Duration::from_secs(10);
+    let pages = ["GET s:read", "EXPIRE s:touched 3600", "DEL s:ended", "SET s:new 1", "SET lock 1 NX", "GET s:reused"];
+    let mut pages = queue(cluster, eu(0), pages);
+    let [mut late_save] = queue(cluster, eu(0), ["SET s:gone alice"]);
+    assert!(cluster.served_at(na(0), "DEL s:gone s:reused").starts_with(':'));
+    sleep(thaw.saturating_duration_since(Instant::now()));
+    cluster.dev(&["cont", "eu-0"]).done();
+
+    assert_eq!(pages.each_mut().map(Client::reply), ["1", ":1", ":1", "+OK", "+OK", "$-1"]);
+    let [.., login_form] = &mut pages;
+    login_form.send("SET s:reused anonymous");
+    assert_eq!(login_form.reply(), "+OK", "a save after a read that found nothing is a new session");
+    let reply = late_save.reply();
+    assert!(reply.starts_with('-'), "{reply}");
+    assert_eq!(cluster.served_at(na(0), "EXISTS s:gone"), ":0");
+}
+
+#[test]
+fn a_save_that_queued_in_a_frozen_node_does_not_undo_a_logout() {
+    let cluster = &crate::spec_with_defaults("na", 3).dev();
+    assert_eq!(cluster.served_at(na(0), "MSET gone alice kept 1"), "+OK");
+    cluster.dev(&["stop", "na-0"]).done();
+    let thaw = Instant::now() + Duration::from_secs(4);
+    let script = r#"EVAL "return redis.call('set', KEYS[1], 'alice')" 1 gone"#;
+    let mut saves = queue(cluster, na(0), ["SET gone alice", script, "SET kept 2"]);
+    assert!(cluster.served_at(na(1), "DEL gone").starts_with(':'));
+    sleep(thaw.saturating_duration_since(Instant::now()));
+    cluster.dev(&["cont", "na-0"]).done();
+
+    let [plain, scripted, kept] = saves.each_mut().map(Client::reply);
+    assert!(plain.contains(REFUSED) && scripted.contains(REFUSED), "{plain}; {scripted}");
+    assert_eq!(kept, "+OK");
+    let values = ["gone", "kept"].map(|key| cluster.served_at(na(1), &format!("GET {key}")));
+    assert_eq!(values, ["$-1", "2"]);
+}
