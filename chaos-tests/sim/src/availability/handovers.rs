@@ -148,6 +148,27 @@ async fn a_region_that_keeps_serving_harms_nobody_and_all_logouts_hold_afterward
     .await;
 }
 
+/// The oracles rely on this for an isolation that is shorter than the time between their samples.
+#[tokio::test(start_paused = true)]
+async fn a_node_remembers_that_it_has_just_served_in_isolation() {
+    cut_off(seconds(3), async |run| {
+        propose(run, ControlCommand::SetIsolation { keeps_serving: true }).await;
+        let (running, period) =
+            (run.cluster.running(run.scenario.victim).expect("running"), Duration::from_millis(100));
+        let host = &running.node.host;
+        assert!(!host.has_served_in_isolation_within(seconds(60)));
+        run.until(run.scenario.fault_at + seconds(3)).await;
+        assert!(host.leases().has_waiver());
+        while host.leases().has_waiver() {
+            assert!(run.pause(10..20).await, "the isolation has not ended");
+        }
+        assert!(host.has_served_in_isolation_within(period));
+        sleep(2 * period).await;
+        assert!(!host.has_served_in_isolation_within(period));
+    })
+    .await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_move_to_a_region_that_cannot_receive_holds_up_no_other() {
     let configure = |scenario: &mut Scenario| (scenario.victim.region, scenario.lease) = (0, seconds(10));

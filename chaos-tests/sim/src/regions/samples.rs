@@ -12,7 +12,7 @@ pub const SAMPLE_EVERY: Duration = Duration::from_millis(100);
 pub struct Samples {
     /// When a region's replication lag from another one was over a second, and what it was.
     pub lags: Vec<(Duration, usize, RegionId, Duration)>,
-    /// When a node of a region was serving without a lease.
+    /// When a node of a region was serving without a lease, or had done so since the last sample.
     pub isolations: Vec<(Duration, RegionId)>,
     /// Since when every node has had the run's consistency. Until bootstrap is complete, the default namespace is `bounded`.
     pub configured_at: Option<Duration>,
@@ -42,7 +42,9 @@ fn sample(regions: &Regions) {
         samples.configured_at = Some(now);
     }
     for (region, world) in regions.all.iter().enumerate() {
-        if regions.plan.keeps_serving() && world.all_running().any(|running| running.node.host.leases().has_waiver()) {
+        // An isolation that begins as its outage ends can fall between two samples.
+        let is_isolated = || world.all_running().any(|it| it.node.host.has_served_in_isolation_within(SAMPLE_EVERY));
+        if regions.plan.keeps_serving() && is_isolated() {
             samples.isolations.push((now, world.seat.region));
         }
         let lags = world.all_running().flat_map(|running| running.node.host.stream_lags());

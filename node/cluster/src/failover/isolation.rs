@@ -34,6 +34,7 @@ pub(super) fn update_waiver(host: &Host, world: &ControlState, is_isolated: bool
         contact.note(world.failover.lease_ms, now_ms);
         if serves != has_served {
             contact.note_recovering(now_ms);
+            *router.isolation_ended.lock() = has_served.then(Instant::now);
             tracing::warn!(
                 "this node {} serving in isolation, without a lease",
                 if serves { "starts" } else { "stops" }
@@ -41,6 +42,14 @@ pub(super) fn update_waiver(host: &Host, world: &ControlState, is_isolated: bool
         }
     }
     host.leases.waive(namespaces);
+}
+
+impl Host {
+    /// Whether this node serves without a lease, or has done so within the last `period`.
+    pub fn has_served_in_isolation_within(&self, period: Duration) -> bool {
+        let ended = self.router.get().and_then(|router| *router.isolation_ended.lock());
+        self.leases.has_waiver() || ended.is_some_and(|at| at.elapsed() <= period)
+    }
 }
 
 /// Turns a region's own switch off after the partition. The other regions do not know of it, and would rely on its leases.

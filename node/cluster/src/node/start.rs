@@ -233,6 +233,7 @@ impl RegionNode {
             world,
             leases: leases.clone(),
             contact: Default::default(),
+            isolation_ended: Default::default(),
             env: env.clone(),
             clock: self.host.clock.clone(),
             in_transit: InTransit::default(),

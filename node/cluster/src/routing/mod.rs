@@ -122,6 +122,8 @@ pub struct SessionRouter {
     pub(crate) leases: Arc<Leases>,
     /// When the grantors of those leases have answered.
     pub(crate) contact: Mutex<MajorityContact>,
+    /// When this node last stopped serving in isolation.
+    pub(crate) isolation_ended: Mutex<Option<Instant>>,
     pub(crate) env: Env,
     pub(crate) clock: Arc<SlewedClock>,
     /// Sessions that moved to another home region and were seen there.
