@@ -91,8 +91,6 @@ pub struct Connection<S> {
     patience: Patience,
     turns: Turns,
     failover: FailoverWait,
-    /// When the last process pause began that `failover` was told of.
-    last_pause: Option<Instant>,
     /// Kept between requests: postponing a timer is cheaper than starting one.
     timer: Pin<Box<Sleep>>,
 }
@@ -135,12 +133,11 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
             batch: Batch::default(),
             reply: Reply::default(),
             session,
+            failover: FailoverWait::new(server.pauses.clone()),
             server,
             inbox,
             patience: Patience::default(),
             turns: Turns::default(),
-            failover: FailoverWait::default(),
-            last_pause: None,
             timer: Box::pin(sleep(GIVES_UP_AFTER)),
         }
     }
@@ -212,7 +209,6 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
             return Ok(Ran::All);
         }
         self.session.refresh(&self.server.backend.region());
-        self.note_pause();
         let mut now = Instant::now();
         while !self.session.closing {
             let known = self.session.namespace.is_some();
@@ -300,14 +296,6 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
         Ok(Ran::All)
     }
 
-    /// Only the first requests after a process pause can be from before its end, and those that have queued behind them.
-    fn note_pause(&mut self) {
-        if let Some(began) = self.server.pauses.recent().filter(|began| self.last_pause != Some(*began)) {
-            self.last_pause = Some(began);
-            self.failover.note_pause(began.into());
-        }
-    }
-
     /// Takes in what else has arrived, if the last read had no room for it, so that its requests join the batch. An end or
     /// an error of the stream is left for [`Self::wait`] to find: the requests that came before it are run first.
     fn read_on(&mut self) -> bool {
@@ -366,7 +354,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
             self.tell_changed();
             self.write_out().await?;
             // The connection has to get to its messages, which include the node's shutdown.
-            if ran.is_ok() && !has_left && self.inbox.is_empty() && self.server.pauses.recent().is_none() {
+            if ran.is_ok() && !has_left && self.inbox.is_empty() && !self.server.pauses.was_paused_recently() {
                 ran = self.run_requests(true).await.map(drop);
             }
             if !self.reply.is_empty() || self.batch.is_empty() {
@@ -375,12 +363,13 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
             let since = self.batch.since().unwrap_or_else(tokio::time::Instant::now);
             self.failover.note_oldest_request(since);
             self.make_room();
+            let has_room = !has_left && self.input.len() < LEFT_BYTES_MAX;
             tokio::select! {
                 biased;
                 () = self.batch.run_until(&self.server, Batch::has_reply) => {
                     self.batch.write_replies(&self.server, &mut self.session, &mut self.reply);
                 }
-                read = self.stream.read_buf(&mut self.input), if !has_left && self.input.len() < LEFT_BYTES_MAX => match read {
+                read = read_noting_wait(&mut self.stream, &mut self.input, &self.failover), if has_room => match read {
                     Ok(0) | Err(_) => has_left = true,
                     Ok(bytes) => {
                         if began.elapsed() >= PIPELINE_ARRIVES_WITHIN {
@@ -460,24 +449,18 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
         let held = bytes + self.session.transaction.as_ref().map_or(0, |transaction| transaction.bytes);
         let read = async {
             let _charge = (held >= SMALL_BYTES).then(|| self.server.buffers.charge_blocked(&self.session.client, held));
-            let (mut read, mut has_waited) = (pin!(self.stream.read_buf(&mut self.input)), false);
-            let read = poll_fn(|context| {
-                let polled = read.poll_unpin(context);
-                has_waited |= polled.is_pending();
-                polled
-            });
-            (read.await, has_waited)
+            read_noting_wait(&mut self.stream, &mut self.input, &self.failover).await
         };
         tokio::select! {
             biased;
-            (read, has_waited) = read => match read? {
+            read = read => match read? {
                 0 => Err(End::Quietly),
                 bytes => {
                     self.is_filled = self.input.len() == self.input.capacity();
                     self.server.stats.bytes_in.add(bytes as u64);
-                    self.failover.note_idle(!has_waited || self.input.len() > bytes);
+                    self.failover.note_idle();
                     self.failover.note_oldest_request(tokio::time::Instant::now());
-                    if self.server.pauses.recent().is_some() && self.has_disconnected().await? {
+                    if self.server.pauses.was_paused_recently() && self.has_disconnected().await? {
                         tracing::info!(client = self.session.client.id, "dropping requests: client disconnected during a process pause");
                         return Err(End::Quietly);
                     }
@@ -540,6 +523,26 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
 /// Whether a request starts only when all earlier ones have ended.
 fn runs_alone(args: Args<'_>, session: &Session) -> bool {
     call::find(args).is_ok_and(|spec| spec.has(flag::BARRIER) || session.transaction.is_some() && spec.name == "exec")
+}
+
+/// Reads, and tells `failover` when a backlog of requests has ended.
+async fn read_noting_wait(
+    stream: &mut (impl AsyncRead + Unpin),
+    input: &mut BytesMut,
+    failover: &FailoverWait,
+) -> io::Result<usize> {
+    let (was_empty, mut has_waited) = (input.is_empty(), false);
+    let mut read = pin!(stream.read_buf(input));
+    let read = poll_fn(|context| {
+        let polled = read.poll_unpin(context);
+        has_waited |= polled.is_pending();
+        polled
+    });
+    let read = read.await;
+    if was_empty && has_waited {
+        failover.note_fresh_read();
+    }
+    read
 }
 
 /// Notices a request, or a hang-up, behind one that runs alone.

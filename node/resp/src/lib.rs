@@ -38,7 +38,6 @@ mod metrics;
 mod monitor;
 mod namespace_policy;
 mod patience;
-mod pauses;
 mod primary;
 mod priority;
 pub mod programs;

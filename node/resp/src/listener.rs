@@ -3,11 +3,11 @@
 use super::{
     clients::{Client, Push},
     connection::Connection,
-    metrics, pauses, proxy_protocol,
+    metrics, proxy_protocol,
     server::{RespOptions, Server},
 };
 use futures::future::BoxFuture;
-use sojourn_cluster::backend::Backend;
+use sojourn_cluster::backend::{Backend, pauses};
 use sojourn_consensus::certificates::Protocol;
 use sojourn_gateway::{access::AddressPlace, client_stream::ClientStream, turn_away::turn_away};
 use std::{net::SocketAddr, sync::Arc, time::Duration};

@@ -1,13 +1,13 @@
 //! The options of the Redis endpoint, and the state that its connections share.
 
 use super::{
-    buffers::Buffers, chunks, clients::Clients, command_plan, error::Error, pauses::Pauses, primary::Primary,
-    saves::Saves, scripting::Loaded, stats::Stats, subscriptions::Hub,
+    buffers::Buffers, chunks, clients::Clients, command_plan, error::Error, primary::Primary, saves::Saves,
+    scripting::Loaded, stats::Stats, subscriptions::Hub,
 };
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use sojourn_cluster::{
-    backend::{Backend, Read, Topology},
+    backend::{Backend, Read, Topology, pauses::Pauses},
     drafting::Queues,
 };
 use sojourn_core::{Key, Projection, Query, ShardId, View, policy::Namespace, region::Member};
@@ -118,7 +118,7 @@ pub struct Server {
     /// Saves that were merged with what others had changed.
     pub saves: Saves,
     /// Detects pauses of the process.
-    pub pauses: Pauses,
+    pub pauses: Arc<Pauses>,
     /// What Sentinel clients are told.
     pub primary: Primary,
     /// The address that the endpoint listens on.
@@ -134,6 +134,7 @@ impl Server {
             Arc::new(Gatekeeper::new(key, true, connections, |_| {}))
         });
         let server = Arc::new(Self {
+            pauses: backend.pauses(),
             backend,
             buffers: Buffers::new(options.buffer_bytes_max),
             options,
@@ -145,7 +146,6 @@ impl Server {
             scripts: Loaded::default(),
             queues: Queues::default(),
             saves: Saves::default(),
-            pauses: Pauses::default(),
             primary: Primary::default(),
             address,
             hashing: RandomState::new(),

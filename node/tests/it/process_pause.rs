@@ -28,10 +28,13 @@ impl Client {
 
     fn reply(&mut self) -> String {
         let mut line = String::new();
-        self.0.read_line(&mut line).expect("a reply");
+        assert!(self.0.read_line(&mut line).expect("a reply") > 0, "disconnected");
         if line.starts_with('$') && !line.starts_with("$-1") { self.reply() } else { line.trim_end().to_owned() }
     }
 }
+
+/// Each takes a round trip to the successor, so the last ones start seconds after the node has resumed.
+const TRANSACTIONS: usize = 25;
 
 /// Sends each command on a connection of its own.
 fn queue<const N: usize>(cluster: &Cluster, port: u16, commands: [&str; N]) -> [Client; N] {
@@ -46,13 +49,21 @@ fn queue<const N: usize>(cluster: &Cluster, port: u16, commands: [&str; N]) -> [
 #[test]
 fn a_region_that_resumes_answers_its_queue_and_undoes_no_logout() {
     let cluster = &crate::spec_with_defaults("na,eu,apac", 1).flags(&["--wan-delay", "80ms"]).dev();
-    assert_eq!(cluster.served_at(eu(0), "MSET s:read 1 s:touched 1 s:ended 1 s:gone alice s:reused alice"), "+OK");
-    until("they are replicated", || cluster.redis_at(na(0), "KEYS s:*") == "*5");
+    assert_eq!(
+        cluster.served_at(eu(0), "MSET s:read 1 s:touched 1 s:ended 1 s:saved 1 s:gone alice s:reused alice"),
+        "+OK"
+    );
+    until("they are replicated", || cluster.redis_at(na(0), "KEYS s:*") == "*6");
     cluster.dev(&["stop", "eu-0"]).done();
     let thaw = Instant::now() + Duration::from_secs(10);
     let pages = ["GET s:read", "EXPIRE s:touched 3600", "DEL s:ended", "SET s:new 1", "SET lock 1 NX", "GET s:reused"];
     let mut pages = queue(cluster, eu(0), pages);
-    let [mut late_save] = queue(cluster, eu(0), ["SET s:gone alice"]);
+    let transactions = ["MULTI\r\nSET s:gone alice\r\nEXEC"; TRANSACTIONS].join("\r\n");
+    let [mut late_save, mut shared, mut logout] = queue(
+        cluster,
+        eu(0),
+        ["SET s:gone alice", &format!("GET s:read\r\n{transactions}"), "SET s:saved 2\r\nDEL s:saved"],
+    );
     assert!(cluster.served_at(na(0), "DEL s:gone s:reused").starts_with(':'));
     sleep(thaw.saturating_duration_since(Instant::now()));
     cluster.dev(&["cont", "eu-0"]).done();
@@ -63,21 +74,30 @@ fn a_region_that_resumes_answers_its_queue_and_undoes_no_logout() {
     assert_eq!(login_form.reply(), "+OK", "a save after a read that found nothing is a new session");
     let reply = late_save.reply();
     assert!(reply.starts_with('-'), "{reply}");
+    assert_eq!([logout.reply(), logout.reply()], ["+OK", ":1"]);
+    shared.send("ECHO end");
+    while shared.reply() != "end" {}
     assert_eq!(cluster.served_at(na(0), "EXISTS s:gone"), ":0");
 }
 
 #[test]
 fn a_save_that_queued_in_a_frozen_node_does_not_undo_a_logout() {
     let cluster = &crate::spec_with_defaults("na", 3).dev();
-    assert_eq!(cluster.served_at(na(0), "MSET gone alice kept 1"), "+OK");
+    assert_eq!(cluster.served_at(na(0), "MSET gone alice reused alice kept 1"), "+OK");
     cluster.dev(&["stop", "na-0"]).done();
     let thaw = Instant::now() + Duration::from_secs(4);
     let script = r#"EVAL "return redis.call('set', KEYS[1], 'alice')" 1 gone"#;
     let mut saves = queue(cluster, na(0), ["SET gone alice", script, "SET kept 2"]);
-    assert!(cluster.served_at(na(1), "DEL gone").starts_with(':'));
+    let [mut connecting, mut login_form] = queue(cluster, na(0), ["SELECT 0", "GET reused"]);
+    assert!(cluster.served_at(na(1), "DEL gone reused").starts_with(':'));
     sleep(thaw.saturating_duration_since(Instant::now()));
     cluster.dev(&["cont", "na-0"]).done();
 
+    assert_eq!(connecting.reply(), "+OK");
+    connecting.send("SET gone alice");
+    assert_eq!(login_form.reply(), "$-1");
+    login_form.send("SET reused anonymous");
+    assert_eq!(login_form.reply(), "+OK", "a save after a read that found nothing is a new session");
     let [plain, scripted, kept] = saves.each_mut().map(Client::reply);
     assert!(plain.contains(REFUSED) && scripted.contains(REFUSED), "{plain}; {scripted}");
     assert_eq!(kept, "+OK");

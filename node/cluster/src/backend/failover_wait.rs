@@ -1,6 +1,7 @@
 //! Lets the requests of a client's connection wait through a failover. Requests outside such a scope fail instead: their callers
 //! retry by themselves.
 
+use super::pauses::{Pauses, SETTLE};
 use parking_lot::Mutex;
 use sojourn_core::{Key, Token, lease::Connectivity, request_routing::retry::Sharing, timing::HICCUP};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -11,10 +12,6 @@ const REMEMBERED_FOR: Duration = Duration::from_secs(10);
 
 /// For how long after a wait a connection's requests count as delayed: they have queued behind it, or save what it has read.
 const DELAYED_FOR: Duration = Duration::from_secs(2);
-
-/// A save that may have been queued for less in a paused process is applied, as any slow request's is. Such pauses are common on a
-/// busy machine, and nobody knows which requests are older than they are.
-const LONG_PAUSE: Duration = Duration::from_secs(3);
 
 /// How many keys a connection remembers.
 const KEYS_MAX: usize = 16_384;
@@ -29,12 +26,15 @@ pub struct FailoverWait(Arc<Mutex<History>>);
 
 #[derive(Default)]
 struct History {
+    pauses: Option<Arc<Pauses>>,
+    /// No request without a reply was sent before this, if that is known.
+    busy_since: Option<Instant>,
+    /// The first and the last fresh read after that. `busy_since` moves on to one when the requests before it are answered.
+    fresh_reads: Option<(Instant, Instant)>,
     queued: Option<Instant>,
     gave_up: Option<Instant>,
     oldest_request: Option<Instant>,
     held_since: Option<Instant>,
-    /// When a process pause began during which the latest requests may have been sent, and when they were read.
-    pause: Option<(Instant, Instant)>,
     is_overdue: bool,
     has_disconnected: bool,
     last_write: Option<(Key, Token)>,
@@ -43,6 +43,8 @@ struct History {
     /// The keys that this connection has deleted since then, or since its oldest request arrived.
     deleted: BTreeSet<Key>,
     last_delete: Option<Instant>,
+    /// The keys that reads have not found after a pause. They count as `deleted` once the client has the replies.
+    missed: BTreeSet<Key>,
     /// The sessions that the delayed requests concern, unless the client was told that they are gone.
     awaited: BTreeSet<Key>,
     /// Whether all requests have been answered since.
@@ -54,17 +56,28 @@ impl History {
         self.delayed.filter(|(_, last)| last.elapsed() < DELAYED_FOR).map(|(since, _)| since)
     }
 
-    /// A busy connection may never be idle, so the pause is also forgotten with time.
-    fn recent_pause(&self) -> Option<(Instant, Instant)> {
-        self.pause.filter(|(_, read)| read.elapsed() < DELAYED_FOR || self.delayed_since().is_some())
-    }
-
-    fn long_pause_began(&self) -> Option<Instant> {
-        self.recent_pause().filter(|(began, read)| *read >= *began + LONG_PAUSE).map(|(began, _)| began)
+    /// When a long process pause began, if the present requests may have been sent during it, or belong to pages that began then.
+    fn paused_since(&self) -> Option<Instant> {
+        let pause = self.pauses.as_ref()?.last_long()?;
+        self.busy_since.is_none_or(|since| since < pause.end + SETTLE).then_some(pause.start)
     }
 }
 
 impl FailoverWait {
+    /// For a connection that the node with these pauses has just accepted.
+    pub fn new(pauses: Arc<Pauses>) -> Self {
+        Self(Arc::new(Mutex::new(History {
+            pauses: Some(pauses),
+            busy_since: Some(Instant::now()),
+            ..History::default()
+        })))
+    }
+
+    /// For requests of several connections that the last pause has interrupted.
+    pub(crate) fn interrupted_by(pauses: Arc<Pauses>) -> Self {
+        Self(Arc::new(Mutex::new(History { pauses: Some(pauses), ..History::default() })))
+    }
+
     /// Runs `connection` so that its requests wait.
     pub fn scope<F: Future>(&self, connection: F) -> TaskLocalFuture<Self, F> {
         CURRENT.scope(self.clone(), connection)
@@ -79,10 +92,24 @@ impl FailoverWait {
     pub fn note_oldest_request(&self, arrived: Instant) {
         let mut history = self.0.lock();
         history.oldest_request = Some(arrived);
-        let is_delayed = history.held_since.or(history.delayed_since()).or(history.long_pause_began()).is_some();
-        if history.last_delete < Some(arrived) && !is_delayed {
+        if let Some((first, last)) = history.fresh_reads.filter(|(first, _)| *first <= arrived) {
+            history.busy_since = Some(if last <= arrived { last } else { first });
+            history.fresh_reads = (last > arrived).then_some((last, last));
+        }
+        let is_delayed = || history.held_since.or(history.delayed_since()).or(history.paused_since()).is_some();
+        if !history.deleted.is_empty() && history.last_delete < Some(arrived) && !is_delayed() {
             history.deleted.clear();
         }
+    }
+
+    /// Notes that the connection has had to wait for the bytes that it has just read, and that all earlier requests have started.
+    pub fn note_fresh_read(&self) {
+        let (mut history, now) = (self.0.lock(), Instant::now());
+        history.fresh_reads.get_or_insert((now, now)).1 = now;
+    }
+
+    pub(crate) fn follows_pause(&self) -> bool {
+        self.0.lock().paused_since().is_some()
     }
 
     /// Sets since when admission control has held the requests that start next. It lets logouts overtake them.
@@ -90,19 +117,10 @@ impl FailoverWait {
         self.0.lock().held_since = since;
     }
 
-    /// Notes that the requests that start next may have been sent during a process pause, which `began` then.
-    pub fn note_pause(&self, began: Instant) {
-        self.0.lock().pause = Some((began, Instant::now()));
-    }
-
-    pub(crate) fn follows_pause(&self) -> bool {
-        self.0.lock().recent_pause().is_some()
-    }
-
     /// Whether this node itself has held the requests: for admission, or in a long pause.
     pub(crate) fn is_held(&self) -> bool {
         let history = self.0.lock();
-        history.held_since.or(history.long_pause_began()).is_some()
+        history.held_since.or(history.paused_since()).is_some()
     }
 
     /// Keeps requests that an outage has delayed marked as such through a wait for admission, which `began` then.
@@ -157,13 +175,17 @@ impl FailoverWait {
         }
     }
 
-    /// Notes that all requests have been answered. `has_backlog` says that the next ones had arrived by then.
-    pub fn note_idle(&self, has_backlog: bool) {
+    /// Notes that all requests have been answered.
+    pub fn note_idle(&self) {
         let mut history = self.0.lock();
         history.has_been_idle = true;
         history.is_overdue = false;
         history.held_since = None;
-        history.pause = history.recent_pause().filter(|_| has_backlog);
+        // A backlog was sent in ignorance of the replies.
+        if history.fresh_reads.is_some() {
+            let missed = std::mem::take(&mut history.missed);
+            history.deleted.extend(missed);
+        }
         if history.delayed_since().is_none() {
             history.awaited.clear();
         }
@@ -185,6 +207,14 @@ impl FailoverWait {
         self.0.lock().awaited.remove(key);
     }
 
+    /// As [`Self::note_missing`], while the connection [follows a pause](Self::follows_pause).
+    pub(crate) fn note_missing_after_pause(&self, key: Key) {
+        let mut history = self.0.lock();
+        if history.missed.len() + history.deleted.len() < KEYS_MAX {
+            history.missed.insert(key);
+        }
+    }
+
     /// By how much an outage or this node may have delayed a save of `key` that starts now. A script can queue behind those of
     /// other connections.
     pub(crate) fn delay(&self, key: &Key, connectivity: Connectivity) -> Option<Duration> {
@@ -194,7 +224,7 @@ impl FailoverWait {
             connectivity.is_cut_off() || connectivity == Connectivity::Recovering && at.elapsed() >= HICCUP
         };
         let by_outage = behind_wait.or(history.oldest_request.filter(may_be_delayed));
-        [by_outage, history.held_since, history.long_pause_began()].into_iter().flatten().min().map(|at| at.elapsed())
+        [by_outage, history.held_since, history.paused_since()].into_iter().flatten().min().map(|since| since.elapsed())
     }
 
     /// Whether a delayed request has concerned a session under `key`, and its client has had no chance to see another one there.
@@ -223,5 +253,70 @@ impl FailoverWait {
 
     pub(crate) fn last_written(&self, key: &Key) -> Option<Token> {
         self.0.lock().last_write.as_ref().filter(|(last, _)| last == key).map(|(_, version)| *version)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::backend::pauses::LOOK_EVERY;
+    use sojourn_core::NamespaceId;
+    use tokio::time::sleep;
+
+    /// A connection that was idle through a pause of 5 s, and has just read its queue.
+    async fn resumed() -> (Arc<Pauses>, FailoverWait) {
+        let pauses = Arc::new(Pauses::default());
+        let connection = FailoverWait::new(pauses.clone());
+        pauses.look();
+        sleep(Duration::from_secs(5)).await;
+        pauses.look();
+        read(&connection, true);
+        (pauses, connection)
+    }
+
+    fn read(connection: &FailoverWait, is_fresh: bool) {
+        if is_fresh {
+            connection.note_fresh_read();
+        }
+        connection.note_idle();
+        connection.note_oldest_request(Instant::now());
+    }
+
+    async fn run_past_settling(pauses: &Pauses) {
+        for _ in 0..10 {
+            sleep(LOOK_EVERY).await;
+            pauses.look();
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_pause_counts_until_its_backlog_is_answered() {
+        let (pauses, connection) = resumed().await;
+        run_past_settling(&pauses).await;
+        assert!(!FailoverWait::new(pauses.clone()).follows_pause());
+        read(&connection, false);
+        assert!(connection.follows_pause(), "the backlog goes on");
+
+        // A shared connection that is never idle.
+        let last_of_backlog = Instant::now();
+        sleep(LOOK_EVERY).await;
+        connection.note_fresh_read();
+        let first_fresh = Instant::now();
+        sleep(LOOK_EVERY).await;
+        connection.note_fresh_read();
+        connection.note_oldest_request(last_of_backlog);
+        assert!(connection.follows_pause());
+        connection.note_oldest_request(first_fresh);
+        assert!(!connection.follows_pause());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_key_may_be_used_again_once_the_client_knows_that_it_is_missing() {
+        let ((_, connection), key) = (resumed().await, Key::new(NamespaceId(0), b"session").expect("a key"));
+        connection.note_missing_after_pause(key.clone());
+        read(&connection, false);
+        assert!(!connection.has_deleted(&key));
+        read(&connection, true);
+        assert!(connection.has_deleted(&key));
     }
 }

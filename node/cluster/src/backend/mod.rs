@@ -8,6 +8,7 @@ pub mod formats;
 pub mod json;
 pub mod moving;
 pub mod pages;
+pub mod pauses;
 pub mod programs;
 pub(crate) mod shard_set;
 pub mod subscribers;
@@ -18,6 +19,7 @@ use admit::Admission;
 use asking::{as_session, as_usage};
 use bulk::{BulkOperation, BulkOutcome};
 use futures::future::{BoxFuture, FutureExt};
+use pauses::Pauses;
 use sojourn_consensus::shard::Notice;
 use sojourn_core::{
     Answer, Command, Fields, Key, Kind, NamespaceId, NodeId, Outcome, Projection, Query, RegionId, ShardId, Slot,
@@ -484,6 +486,11 @@ pub trait Backend: Send + Sync + 'static {
     /// replica follows the shard's leader and all other primaries. Only for shards that hold slots.
     fn is_isolated(&self, _shard: ShardId) -> BoxFuture<'static, bool> {
         Box::pin(std::future::ready(false))
+    }
+
+    /// The pauses of this node's process.
+    fn pauses(&self) -> Arc<Pauses> {
+        Arc::default()
     }
 
     /// Whether this node reaches enough regions to hold a lease.

@@ -12,6 +12,7 @@ use crate::{
     backend::{
         Unavailable,
         admit::memory_full::{MemoryFull, MemoryPressure},
+        pauses::Pauses,
     },
     controller::ControllerGroup,
     health::OwnHealth,
@@ -45,6 +46,7 @@ pub struct Host {
     pub health: OwnHealth,
     /// What the nodes of the region have reported about their memory.
     pub(crate) memory_full: MemoryFull,
+    pub(crate) pauses: Arc<Pauses>,
     pub(crate) env: Env,
     pub(crate) clock: Arc<SlewedClock>,
     /// How the clocks of this node and of the others differ.

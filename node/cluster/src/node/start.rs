@@ -97,6 +97,7 @@ impl RegionNode {
             leases: Arc::new(Leases::new(env.clock.clone())),
             health: Default::default(),
             memory_full: Default::default(),
+            pauses: Arc::default(),
             shards: Shards::default(),
             router: OnceLock::new(),
             until_handover: controllers.group(),

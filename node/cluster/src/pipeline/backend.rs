@@ -5,6 +5,7 @@ use crate::backend::{
     Backend, Early, Hint, Read, Results, Topology, Unavailable,
     admit::Admission,
     bulk::{BulkOperation, BulkOutcome},
+    pauses::Pauses,
     programs::Interpreter,
     subscribers::Subscribers,
     turn::Turn,
@@ -143,6 +144,10 @@ impl Backend for Pipeline {
 
     fn world(&self) -> Option<Arc<ControlState>> {
         self.codec.store.world()
+    }
+
+    fn pauses(&self) -> Arc<Pauses> {
+        self.codec.store.host.pauses.clone()
     }
 
     fn connectivity(&self) -> Connectivity {

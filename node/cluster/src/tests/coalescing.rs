@@ -1,9 +1,12 @@
 //! Single requests that are ready together share a batch, but not their results or their fate.
 
 use super::*;
-use crate::pipeline::remote_requests::{ReadPurpose, RemoteRequests};
+use crate::{
+    backend::failover_wait::FailoverWait,
+    pipeline::remote_requests::{ReadPurpose, RemoteRequests},
+};
 use futures::future::join_all;
-use sojourn_core::key_leases::Intent;
+use sojourn_core::{Refusal, key_leases::Intent};
 
 const CLIENTS: u64 = 40;
 
@@ -131,4 +134,33 @@ async fn lookups_of_other_regions_share_calls_and_those_that_find_a_session_get_
             _ => panic!("{number}: {answer:?}"),
         }
     }
+}
+
+/// A node takes a gap between its looks for a pause. The partition holds its writes meanwhile.
+#[tokio::test(start_paused = true)]
+async fn saves_that_a_pause_has_interrupted_undo_no_logout() {
+    let (world, _, leader) = start(95).await;
+    let (paused, other) = (world.node(leader), world.node(leader % 3 + 1).pipeline());
+    join_all((0..CLIENTS).map(|number| other.write_one(save(number)))).await;
+    let partition = |is_cut| {
+        for other in (1..=3).filter(|number| *number != leader) {
+            world.network.hush(NodeId(leader), NodeId(other), is_cut);
+            world.network.hush(NodeId(other), NodeId(leader), is_cut);
+        }
+    };
+    partition(true);
+    paused.host.pauses.look();
+    let pipeline = paused.pipeline();
+    let saves = (0..CLIENTS).map(|number| FailoverWait::new(pipeline.pauses()).scope(pipeline.write_one(save(number))));
+    let logouts = async {
+        let resume = tokio::time::Instant::now() + Duration::from_millis(3_500);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let logout = |number| other.write_one(Command::internal(tagged(number), Op::Destroy));
+        assert!(join_all((0..CLIENTS).step_by(2).map(logout)).await.iter().all(Result::is_ok));
+        tokio::time::sleep_until(resume).await;
+        partition(false);
+    };
+    let (saved, ()) = futures::join!(join_all(saves), logouts);
+    let expected = [Ok(Outcome::Refused(Refusal::Destroyed)), Ok(Outcome::Done)];
+    assert!(saved.chunks(2).all(|pair| pair == expected), "{saved:?}");
 }

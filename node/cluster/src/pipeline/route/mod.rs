@@ -264,7 +264,12 @@ impl ShardRouter {
             let failback = self.host.router.get().filter(|router| is_again && router.is_failing_back());
             match failback.map(|router| WriteError::NotActing(router.here)).or_else(|| check(lead).err()) {
                 Some(error) => Either::Left(ready(Err(error))),
-                None => Either::Right(self.write_once(shard, lead, (scope, &batch))),
+                None => {
+                    let (batch, marked) = (&batch, self.batch_after_pause(scope, commands.iter(), age));
+                    Either::Right(async move {
+                        self.write_once(shard, lead, (scope, marked.as_ref().unwrap_or(batch))).await
+                    })
+                }
             }
         };
         let outcomes = self.retry_at_leader(shard, (Some(age), batch.bytes().len()), once).await?;

@@ -54,6 +54,9 @@ impl ShardRouter {
         is_atomic: bool,
         early: Report<'_, Answer>,
     ) -> Results<Answer> {
+        if let Some(connection) = self.connection_after_pause() {
+            return Box::pin(self.read_after_pause(&connection, reads, is_atomic, early)).await;
+        }
         let in_flight = self.coalescer.reads.enter();
         if let [Read { shard: None, query }] = &reads[..]
             && let Query::Get { key, .. } | Query::GetSince { key, .. } | Query::GetLeased { key, .. } = query
@@ -196,9 +199,11 @@ impl ShardRouter {
         let _room = room.ok_or(Unavailable::Overloaded { requests_max: COMMANDS_UNDER_WAY_MAX.into() })?;
         let once = |lead| async move {
             let sent = callers.waiting();
-            let batch = match sent.len() {
-                0 => return Ok((sent, Vec::new())),
-                count if count == commands.len() => all,
+            let marked = self.batch_after_pause(scope, sent.iter().map(|position| &commands[*position]), age);
+            let batch = match (sent.len(), &marked) {
+                (0, _) => return Ok((sent, Vec::new())),
+                (_, Some(marked)) => marked,
+                (count, None) if count == commands.len() => all,
                 _ => &WriteBatch::new(&Vec::from_iter(sent.iter().map(|position| commands[*position].clone()))),
             };
             self.write_once(shard, lead, (scope, batch)).await.map(|outcomes| (sent, outcomes))

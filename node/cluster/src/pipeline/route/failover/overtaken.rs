@@ -1,11 +1,16 @@
-//! Keeps a save that an outage has delayed from undoing a logout.
+//! Keeps a save that an outage or a process pause has delayed from undoing a logout.
 //!
 //! Waiting requests of different connections resume in any order, so a delete can overtake a save that was sent seconds before it,
 //! or whose page read the session then. Such a save is refused, as with `after_destroy = refuse`.
 
-use super::super::ShardRouter;
-use crate::backend::failover_wait::FailoverWait;
-use sojourn_core::{Command, Condition, Key, Op, Record, Stamp, lease::RECONNECT_WAIT_MS, timing::HICCUP};
+use super::super::{Report, ShardRouter};
+use crate::{
+    backend::{Read, Results, failover_wait::FailoverWait},
+    routing::ForwardScope,
+    rpc::request_age::RequestAge,
+};
+use sojourn_consensus::shard::WriteBatch;
+use sojourn_core::{Answer, Command, Condition, Key, Op, Record, Stamp, lease::RECONNECT_WAIT_MS, timing::HICCUP};
 use sojourn_storage::env::millis;
 use std::sync::Arc;
 
@@ -15,7 +20,52 @@ const DELAYED_SINCE: u8 = 14;
 impl ShardRouter {
     /// Marks the saves among a client's commands, if its connection is delayed.
     pub(in crate::pipeline::route) fn mark_delayed(&self, commands: &mut [Command]) {
-        let Some(connection) = FailoverWait::current() else { return };
+        if let Some(connection) = FailoverWait::current() {
+            self.mark_delayed_on(&connection, commands);
+        }
+    }
+
+    /// What to send instead of `commands`, if a long process pause has interrupted them: they were marked before it.
+    pub(in crate::pipeline::route) fn batch_after_pause<'a>(
+        &self,
+        scope: ForwardScope,
+        commands: impl Iterator<Item = &'a Command>,
+        age: &RequestAge,
+    ) -> Option<WriteBatch> {
+        self.host.pauses.last_long().filter(|pause| scope.is_of_client() && age.elapsed() > pause.end.elapsed())?;
+        let mut commands = Vec::from_iter(commands.cloned());
+        // These are steps of something that has to be completed.
+        if commands.iter().any(|command| command.rules.migration_home.is_some() || command.op.moves_sessions()) {
+            return None;
+        }
+        // A batch that connections share runs outside their scopes.
+        let connection =
+            FailoverWait::current().unwrap_or_else(|| FailoverWait::interrupted_by(self.host.pauses.clone()));
+        self.mark_delayed_on(&connection, &mut commands);
+        Some(WriteBatch::new(&commands))
+    }
+
+    /// The current connection, if its requests count as delayed by a process pause.
+    pub(in crate::pipeline::route) fn connection_after_pause(&self) -> Option<FailoverWait> {
+        self.host.pauses.last_long().and_then(|_| FailoverWait::current()).filter(FailoverWait::follows_pause)
+    }
+
+    /// As [`Self::read_reporting`]. A client that learns that a session is gone may start another one under its key.
+    pub(in crate::pipeline::route) async fn read_after_pause(
+        &self,
+        connection: &FailoverWait,
+        reads: Vec<Read>,
+        is_atomic: bool,
+        early: Report<'_, Answer>,
+    ) -> Results<Answer> {
+        let keys = Vec::from_iter(reads.iter().map(|read| read.query.key().cloned()));
+        let answers = self.read_reporting(reads, is_atomic, early).await;
+        let misses = keys.into_iter().zip(&answers).filter(|(_, answer)| matches!(answer, Ok(Answer::Record(None))));
+        misses.filter_map(|(key, _)| key).for_each(|key| connection.note_missing_after_pause(key));
+        answers
+    }
+
+    fn mark_delayed_on(&self, connection: &FailoverWait, commands: &mut [Command]) {
         // In a single region, only admission control and process pauses delay saves.
         if self.host.router.get().is_none()
             && !connection.is_held()

@@ -13,7 +13,7 @@ use sojourn_core::{
     request_routing::retry::{Cause, Client, Decision, Exposure, Sharing, Situation},
     timing::{HICCUP, OUTDATED, RECONNECT},
 };
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
 use tokio::{
     sync::SemaphorePermit,
     time::{Instant, sleep},
@@ -82,7 +82,12 @@ impl<'a> Waiter<'a> {
     /// Makes this the waiter of a write.
     pub fn note_writes(&mut self, commands: &[Command]) {
         self.is_write = true;
-        self.is_overdue |= self.connection.follows_pause() && commands.iter().any(|it| self.may_overwrite(it));
+        // A node that has not been answered since its pause has only requests from before its end.
+        if self.route.host.connectivity() == Connectivity::Isolated && self.connection.follows_pause() {
+            // A logout must not fail with a save that it makes harmless.
+            let deleted = BTreeSet::from_iter(commands.iter().filter(|it| it.op.deletes()).map(|it| &it.key));
+            self.is_overdue |= commands.iter().any(|it| !deleted.contains(&it.key) && self.may_overwrite(it));
+        }
     }
 
     /// Whether a late command could replace what its user has saved elsewhere since.
