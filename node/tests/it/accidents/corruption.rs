@@ -52,8 +52,9 @@ fn let_serve(world: &Cluster, node: u16) {
         if !(scrubbed > Some(0.0) && corrupt == Some(0.0)) {
             return Err(format!("scrubbed at {scrubbed:?}, corrupt: {corrupt:?}"));
         }
-        let said = world.run_at(10 * ((node + 1) % 3) + 2, &["cluster", "ok-to-stop"]);
-        if said.code == 0 { Ok(()) } else { Err(said.out + &said.err) }
+        let at_peer = |command| world.run_at(10 * ((node + 1) % 3) + 2, &["cluster", command]);
+        let said = at_peer("ok-to-stop");
+        if said.code == 0 { Ok(()) } else { Err(said.out + &said.err + &at_peer("status").out) }
     });
     for shard in ["0", "1"] {
         until("it leads", || world.run(&["cluster", "transfer-leader", shard, &format!("na-{node}")]).code == 0);
