@@ -2,7 +2,7 @@
 //!
 //! A listing uses this region's replicas, and asks only other residency areas. Ending sessions asks every primary, because it must
 //! not miss a login that has not replicated yet. Each session then ends by an ordinary delete, which is confirmed like any logout.
-//! [A cutoff](super::cutoffs) ends those that no primary knows of.
+//! A cutoff (`super::cutoffs`) ends those that no primary knows of.
 
 use super::{
     Api, Horizon, NamespaceScope,

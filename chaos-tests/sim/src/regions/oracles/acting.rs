@@ -5,9 +5,9 @@ use super::{Evidence, Findings};
 use crate::{
     ledger::Told,
     plan::Losses,
-    regions::{hands::By, history::Asked, reference::Applied},
+    regions::{hands::By, history::Asked},
 };
-use sojourn_core::{Outcome, RegionId};
+use sojourn_core::{Outcome, RegionId, control::EPOCH_ALONE};
 use std::{collections::BTreeMap, time::Duration};
 
 /// Looks through what all regions ordered, and at what clients were told of it.
@@ -31,11 +31,13 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     count(evidence, findings);
 }
 
+/// When a region began to act, by home, epoch and region.
+type Begun = BTreeMap<(RegionId, u32, RegionId), Duration>;
+
 fn check_leases(evidence: &Evidence<'_>, findings: &mut Findings) {
-    // When somebody began to act for a home under an epoch.
-    let mut begun: BTreeMap<(RegionId, u32), Duration> = BTreeMap::new();
+    let mut begun = Begun::new();
     for assumed in &evidence.reference.assumed {
-        let at = begun.entry((assumed.by.home, assumed.by.epoch)).or_insert(assumed.by.at);
+        let at = begun.entry((assumed.by.home, assumed.by.epoch, assumed.by.region)).or_insert(assumed.by.at);
         *at = assumed.by.at.min(*at);
     }
     for (number, call) in evidence.calls.iter().enumerate() {
@@ -44,7 +46,7 @@ fn check_leases(evidence: &Evidence<'_>, findings: &mut Findings) {
         let (Some(told), all @ [_, ..]) = (told, evidence.reference.applied(command)) else { continue };
         // Whoever else was asked may have answered.
         let answers = all.iter().filter(|applied| applied.outcome == *told);
-        let late: Vec<_> = answers.map(|applied| later(&begun, applied, call.invoked.at)).collect();
+        let late: Vec<_> = answers.map(|applied| later(&begun, applied.by.as_ref()?, call.invoked.at)).collect();
         if let Some((by, (epoch, at))) = late.iter().flatten().next()
             && late.iter().all(Option::is_some)
             && !evidence.met_isolation(by.region, call)
@@ -60,13 +62,11 @@ fn check_leases(evidence: &Evidence<'_>, findings: &mut Findings) {
 }
 
 /// Who answered, and the epoch that had begun before that was asked for.
-fn later<'a>(
-    begun: &BTreeMap<(RegionId, u32), Duration>,
-    applied: &'a Applied,
-    asked_at: Duration,
-) -> Option<(&'a By, (u32, Duration))> {
-    let by = applied.by.as_ref()?;
-    let ((_, epoch), at) = begun.range((by.home, by.epoch + 1)..=(by.home, u32::MAX)).next()?;
+fn later<'a>(begun: &Begun, by: &'a By, asked_at: Duration) -> Option<(&'a By, (u32, Duration))> {
+    let since = begun.iter().filter(|((home, epoch, _), _)| *home == by.home && *epoch > by.epoch);
+    // The shards of a region that joins the cluster take its first epoch one by one, and need no lease until then.
+    let rivals = since.filter(|((.., region), _)| by.epoch != EPOCH_ALONE || *region != by.region);
+    let ((_, epoch, _), at) = rivals.min_by_key(|(_, at)| **at)?;
     (*at < asked_at).then_some((by, (*epoch, *at)))
 }
 
@@ -85,5 +85,25 @@ fn count(evidence: &Evidence<'_>, findings: &mut Findings) {
         if !opening.former.is_subset(&opening.answered) {
             findings.coverage.count("changes of hands with a cut");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sojourn_core::ShardId;
+
+    #[test]
+    fn joining_the_cluster_is_no_change_of_primary() {
+        let (home, other, second) = (RegionId(1), RegionId(2), Duration::from_secs);
+        let begun =
+            Begun::from([((home, 4, home), second(1)), ((home, 5, other), second(3)), ((home, 6, home), second(5))]);
+        let superseded_by = |region, epoch, asked_at| {
+            let by = By { region, shard: ShardId(1), home, epoch, stamp: 0, index: 0, at: second(asked_at) };
+            later(&begun, &by, by.at).map(|(_, (epoch, _))| epoch)
+        };
+        assert_eq!([2, 4].map(|asked_at| superseded_by(home, EPOCH_ALONE, asked_at)), [None, Some(5)]);
+        assert_eq!(superseded_by(home, 3, 2), Some(4));
+        assert_eq!([4, 6].map(|asked_at| superseded_by(other, 5, asked_at)), [None, Some(6)]);
     }
 }
