@@ -73,6 +73,8 @@ pub struct Applied {
     pub outcome: Outcome,
     /// Which session was there before it.
     pub found: Option<Incarnation>,
+    /// Whether it changed the session. One that repeats an answer does not.
+    pub has_changed: bool,
     /// When, by the clock of whoever ordered it.
     pub stamp: Stamp,
     /// The session's place after it, if it is there.
@@ -290,7 +292,8 @@ impl Reference {
             }
             if request.origin != 0 && !settled {
                 let rank = state.record(key).map(|record| rank_of(&record));
-                let applied = Applied { region, at: seen.at, outcome, found, stamp, rank, by: acting };
+                let has_changed = rank != base;
+                let applied = Applied { region, at: seen.at, outcome, found, has_changed, stamp, rank, by: acting };
                 self.requests.entry((request.origin, request.sequence)).or_default().push(applied);
             }
         }

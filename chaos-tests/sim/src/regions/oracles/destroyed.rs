@@ -3,7 +3,11 @@
 //! In `strong` no region shows it after the reply, and a confirmed logout survives a failover.
 
 use super::{COPY_AGE_MAX, Evidence, Findings};
-use crate::{exemptions, ledger::Told, regions::history::Asked};
+use crate::{
+    exemptions,
+    ledger::Told,
+    regions::{history::Asked, reference::Applied},
+};
 use sojourn_core::{Incarnation, Key, Life, Op, Outcome, Stamp};
 use std::{collections::BTreeMap, time::Duration};
 
@@ -26,7 +30,9 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
             findings.coverage.exempt(exemptions::FORGOTTEN_LOGOUT);
             continue;
         }
-        if let Some((incarnation, stamp)) = applied.and_then(|applied| Some((applied.found?, applied.stamp))) {
+        if let Some((incarnation, stamp)) =
+            applied.and_then(|applied| destroyed_by(applied, evidence.reference.applied(command)))
+        {
             let last = last.entry(&command.key).or_default();
             *last = stamp.max(*last);
             gone.entry((&command.key, incarnation)).or_insert((call.region, ended));
@@ -62,5 +68,36 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
                 findings.report(format!("region {region} has {record:?} of {key:?} in the end, which was destroyed"));
             }
         }
+    }
+}
+
+/// The session that a request has destroyed, and when. A successor that only repeats the answer may find a later session there.
+fn destroyed_by(effective: &Applied, all: &[Applied]) -> Option<(Incarnation, Stamp)> {
+    let applied = std::iter::once(effective).chain(all).find(|applied| applied.has_changed).unwrap_or(effective);
+    Some((applied.found?, applied.stamp))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sojourn_core::RegionId;
+
+    #[test]
+    fn a_repeated_answer_destroys_no_later_session() {
+        let session = |stamp| Incarnation { stamp, region: RegionId(0) };
+        let applied = |found, stamp, has_changed| Applied {
+            region: 0,
+            at: Duration::ZERO,
+            outcome: Outcome::Count(1),
+            found: Some(session(found)),
+            has_changed,
+            stamp,
+            rank: None,
+            by: None,
+        };
+        let repeated = [applied(1, 2, true), applied(3, 4, false)];
+        assert_eq!(destroyed_by(&repeated[1], &repeated), Some((session(1), 2)));
+        let applied_again = [applied(1, 2, true), applied(3, 4, true)];
+        assert_eq!(destroyed_by(&applied_again[1], &applied_again), Some((session(3), 4)));
     }
 }
