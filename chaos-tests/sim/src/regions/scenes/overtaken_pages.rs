@@ -49,11 +49,13 @@ async fn overtake(player: &mut Player, region: usize) -> Option<()> {
     let here = ShardId((there.0 + 1) % world.seat.shards);
     let first = player.rng.random_range(0..SLOTS - MOVED);
     let range = (Slot::new(first)?, Slot::new(first + MOVED - 1)?);
+    // One slot stays. Otherwise the others would stop following its shard, and discard the page.
+    let returning = (Slot::new(first + 1)?, range.1);
     if [range.0, range.1].iter().any(|slot| world.slots().shard(*slot) != there) {
         return None;
     }
     lead_apart(player, &world, here, there).await?;
-    let keys = sessions(player, range);
+    let keys = sessions(player, returning);
     let (before, after) = keys.split_at(SESSIONS.min(keys.len()));
     for key in before {
         player.write_at(region, key, set(b"before", Expiry::Never)).await?;
@@ -77,7 +79,7 @@ async fn overtake(player: &mut Player, region: usize) -> Option<()> {
     tokio::time::sleep(ASKED_WITHIN).await;
     let until = player.regions.history.ledger.now() + WAITS;
     // They go back, and the shard to which they go tells of more.
-    let has_moved = has_come && move_slots(player, region, (here, there), range).await.is_some();
+    let has_moved = has_come && move_slots(player, region, (here, there), returning).await.is_some();
     for key in after {
         let _created = player.write_at(region, key, set(b"after", Expiry::Never)).await;
     }
