@@ -4,7 +4,9 @@ use super::{Sessions, engine_rows, write_waits::Period};
 use crate::trace::{Reason, waiting};
 use parking_lot::Mutex;
 use sojourn_core::{
-    Answer, Command, Fields, Key, Life, NamespaceId, Query, Record, Stamp, State, query::Filter, state::ColdSession,
+    Answer, Command, Fields, Key, Life, NamespaceId, Query, Record, Stamp, State,
+    query::Filter,
+    state::{ColdSession, EVICTION_LOOKS_MAX},
 };
 use sojourn_storage::engine::{GroupRows, GroupStorage};
 use std::{io, sync::Arc};
@@ -18,9 +20,6 @@ pub(super) struct ColdFields {
     warmed: Mutex<Option<Period>>,
 }
 
-/// How many records one eviction looks at. This keeps the shard busy for less than a millisecond.
-const LOOKS_MAX: usize = 2_048;
-
 impl ColdFields {
     /// Reads cold fields from `part`.
     pub fn new(part: GroupStorage) -> Self {
@@ -29,18 +28,24 @@ impl ColdFields {
 
     /// Evicts fields if the node exceeds its memory budget.
     pub fn make_room(&self, state: &mut State) {
-        let excess = self.part.memory().report(state.hot_bytes());
+        let memory = self.part.memory();
+        let grown_bytes = state.hot_bytes().saturating_sub(memory.bytes());
+        let excess = memory.report(state.hot_bytes());
         if excess > 0 {
-            state.evict_fields(excess, LOOKS_MAX);
-            self.part.memory().report(state.hot_bytes());
+            state.evict_after_growth(excess, grown_bytes);
+            memory.report(state.hot_bytes());
         }
     }
 }
 
 impl Sessions {
-    /// Evicts some fields if the node exceeds its memory budget. Applying an entry does that too, but there may be none.
+    /// Evicts some fields if the node exceeds its memory budget. Applying an entry does that too, but there may be none, and it
+    /// gives up sooner.
     pub fn evict_excess(&self) {
-        self.cold_fields.make_room(&mut self.state.write());
+        let (memory, mut state) = (self.cold_fields.part.memory(), self.state.write());
+        let excess = memory.report(state.hot_bytes());
+        state.evict_fields(excess, EVICTION_LOOKS_MAX);
+        memory.report(state.hot_bytes());
     }
 
     /// Answers a read at `now`. Also returns the session's key if the session was treated as ended because its

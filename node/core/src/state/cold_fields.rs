@@ -18,6 +18,16 @@ use std::{
     sync::Arc,
 };
 
+/// How many records one eviction looks at. This keeps the shard busy for about a millisecond.
+pub const EVICTION_LOOKS_MAX: usize = 2_048;
+
+/// How many records an eviction looks at in vain before it gives up, if the cache has not grown.
+const FUTILE_LOOKS_MIN: usize = 16;
+
+/// It looks at one more for so many bytes of growth. A record is evicted within two rounds of the hand, so giving up lets the cache
+/// exceed its budget by at most twice this per record.
+const GROWTH_BYTES_PER_LOOK: u64 = 16;
+
 #[derive(Debug, Default)]
 pub(super) struct FieldCache {
     hot_bytes: u64,
@@ -56,6 +66,19 @@ impl State {
     /// The memory used by fields, in bytes.
     pub fn hot_bytes(&self) -> u64 {
         self.warmth.hot_bytes
+    }
+
+    /// Evicts up to `bytes` bytes of fields, after the cache has grown by `grown_bytes`. Gives up early if it finds nothing: while
+    /// unsaved changes alone exceed the budget, every entry and every load would otherwise pay for a full search.
+    pub fn evict_after_growth(&mut self, mut bytes: u64, grown_bytes: u64) {
+        let earned = (grown_bytes / GROWTH_BYTES_PER_LOOK).min(EVICTION_LOOKS_MAX as u64) as usize;
+        let looks = (FUTILE_LOOKS_MIN + earned).min(EVICTION_LOOKS_MAX);
+        for _ in 0..EVICTION_LOOKS_MAX / looks {
+            match self.evict_fields(bytes, looks) {
+                0 => return,
+                freed => bytes = bytes.saturating_sub(freed),
+            }
+        }
     }
 
     /// Evicts fields that the engine has stored, until `bytes` bytes are free or `looks_max` records were looked at.

@@ -68,7 +68,7 @@ mod user_erasure;
 mod write_rights;
 
 pub use bulk::{Cleared, Clears, ENDED_PER_APPLY_MAX};
-pub use cold_fields::ColdSession;
+pub use cold_fields::{ColdSession, EVICTION_LOOKS_MAX};
 pub use conflict_log::{CONFLICT_MS, Conflict, JOURNAL, Side, journaled_namespace};
 pub use cross_shard_rename::{Arrival, Departure, Meanwhile, Moves};
 pub use cutoffs::Cutoff;

@@ -38,7 +38,6 @@ impl Memory {
 #[derive(Debug)]
 pub struct MemoryShare {
     memory: Arc<Memory>,
-    /// What this shard reported last.
     bytes: AtomicU64,
 }
 
@@ -46,6 +45,11 @@ impl MemoryShare {
     /// A share that uses no memory yet.
     pub fn new(memory: Arc<Memory>) -> Self {
         Self { memory, bytes: AtomicU64::new(0) }
+    }
+
+    /// What this shard reported last.
+    pub fn bytes(&self) -> u64 {
+        self.bytes.load(Relaxed)
     }
 
     /// Reports that this shard now uses `bytes`. Returns how many bytes it should evict: the excess over the node's

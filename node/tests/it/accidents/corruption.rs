@@ -225,7 +225,7 @@ fn check_all(workload: &mut Workload) {
 }
 
 #[test]
-#[ignore = "takes a quarter of an hour: run by .ci/full"]
+#[ignore = "200 restarts of a node: run by .ci/full"]
 fn random_corruptions_under_load_give_no_wrong_answer_and_lose_no_write() {
     let number = |name, default| env::var(name).map_or(default, |number| number.parse().expect("a number"));
     corrupt_under_load(number("CORRUPTIONS", 200), number("SEED", 1));

@@ -111,6 +111,48 @@ fn the_hand_passes_what_was_used_lately() {
     assert!(!state.record(&key("id7")).expect("a record").is_cold());
 }
 
+fn with_unsaved_sessions(count: usize) -> State {
+    let mut state = State::new(RegionId(0), 1);
+    for number in 0..count {
+        run(&mut state, T, &format!("id{number}"), set(&"x".repeat(100), Expiry::Default));
+    }
+    state
+}
+
+#[test]
+fn an_eviction_that_finds_only_unsaved_sessions_gives_up_early() {
+    for (grown_bytes, looks) in [(0, 16), (1_024, 80)] {
+        let mut state = with_unsaved_sessions(3_000);
+        state.evict_after_growth(u64::MAX, grown_bytes);
+        let passed = state.records.last_uses(0).filter(|(_, last_use)| !last_use.take()).count();
+        assert_eq!(passed, looks);
+    }
+}
+
+#[test]
+fn an_eviction_goes_on_while_it_frees_memory() {
+    let mut state = with_unsaved_sessions(1_000);
+    save(&mut state);
+    assert_eq!(state.evict_fields(u64::MAX, 1_000), 0, "all were just written");
+    state.evict_after_growth(u64::MAX, 0);
+    assert_eq!(state.hot_bytes(), 0);
+}
+
+#[test]
+fn eviction_keeps_up_with_large_sessions_among_many_cold_ones() {
+    const SESSIONS: u64 = 10_000;
+    let mut state = with_unsaved_sessions(SESSIONS as usize);
+    save(&mut state);
+    chill(&mut state);
+    for number in 0..500 {
+        let before = state.hot_bytes();
+        run(&mut state, T, &format!("id{number}"), set(&"x".repeat(8_000), Expiry::Default));
+        save(&mut state);
+        state.evict_after_growth(u64::MAX, state.hot_bytes() - before);
+        assert!(state.hot_bytes() <= 32 * SESSIONS, "{} bytes after {number} saves", state.hot_bytes());
+    }
+}
+
 #[test]
 fn fields_that_were_fetched_for_an_earlier_body_are_not_believed() {
     let mut state = State::new(RegionId(0), 1);
