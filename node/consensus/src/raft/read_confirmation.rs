@@ -27,12 +27,13 @@ use crate::peers::Lane;
 use bytes::Bytes;
 use futures::{StreamExt, stream::FuturesUnordered};
 use openraft::{ServerState, errors::RaftError, metrics::RaftMetrics, vote::RaftLeaderId};
+use parking_lot::Mutex;
 use sojourn_core::NodeId;
 use std::{collections::BTreeSet, io, time::Duration};
 use tokio::time::{Instant, sleep};
 
 /// How long the first replicas may take to answer before the others are asked too.
-const HEDGE_DELAY: Duration = Duration::from_millis(20);
+pub(super) const HEDGE_DELAY: Duration = Duration::from_millis(20);
 
 /// How long a read waits for a quorum, or for this node to apply what is committed.
 const CONFIRM_PATIENCE: Duration = Duration::from_secs(1);
@@ -48,6 +49,21 @@ pub(super) struct Lead {
     pub votes: bool,
     /// How many of the others are needed for a quorum, together with this node if it has a vote.
     pub needed: usize,
+}
+
+/// Notes a voter as late when a question to it ends too late. That to a frozen voter ends by being dropped, once another has answered.
+struct Question<'a> {
+    late: &'a Mutex<BTreeSet<NodeId>>,
+    node: NodeId,
+    asked: Instant,
+}
+
+impl Drop for Question<'_> {
+    fn drop(&mut self) {
+        if self.asked.elapsed() >= HEDGE_DELAY {
+            self.late.lock().insert(self.node);
+        }
+    }
 }
 
 impl<M: Machine> RunningGroup<M> {
@@ -206,10 +222,10 @@ impl<M: Machine> RunningGroup<M> {
     async fn ask_vote(&self, node: NodeId, question: &[u8]) -> bool {
         let group = self.group.to_le_bytes();
         let call = self.rpc.call(node, Lane::Fast, service::CONFIRM, &[&group, question], self.options.confirm_timeout);
-        let asked = Instant::now();
+        let _question = Question { late: &self.late, node, asked: Instant::now() };
         let answer = call.await;
         let mut late = self.late.lock();
-        if answer.is_err() || asked.elapsed() > HEDGE_DELAY {
+        if answer.is_err() {
             late.insert(node);
         } else if !late.is_empty() {
             late.remove(&node);

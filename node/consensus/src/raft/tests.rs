@@ -317,6 +317,24 @@ async fn a_leader_without_its_quorum_confirms_no_read() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_frozen_follower_delays_only_one_read() {
+    for further in [1, 2] {
+        let (network, _disks, nodes) = three(12, 1000).await;
+        let leader = write(&nodes, 0).await;
+        all_have(&nodes, 0).await;
+        let [leader, frozen] = [leader, (leader + further) % 3].map(|position| &nodes[position]);
+        network.hush(frozen.id, leader.id, true);
+        let mut delayed = 0;
+        for _ in 0..10 {
+            let began = tokio::time::Instant::now();
+            assert!(leader.group.confirm_read().await.expect("a running group"));
+            delayed += u32::from(began.elapsed() >= super::read_confirmation::HEDGE_DELAY);
+        }
+        assert!(delayed <= 1, "{delayed} reads have waited for node {}", frozen.id.0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_answer_that_was_long_on_its_way_confirms_no_leader_that_was_replaced_meanwhile() {
     let (network, _disks, mut nodes) = three(8, 1000).await;
     let old = write(&nodes, 0).await;
