@@ -336,7 +336,8 @@ fn a_stream_lags(ward: &Ward) {
     }
     let problem = format!("Replication from {one} to {other} is behind by ");
     ward.mend(("warning", "lag"), &problem, &format!("sojourn dev wan heal {one}-{other} --fully"));
-    ward.named(("warning", "link_relayed"), middle);
+    // The doctor names the link at both ends, a dashboard only at those in its region.
+    ward.named(("warning", "link_relayed"), &format!("The link from {other}-0 to {middle} "));
     ward.world.dev(&["wan", "heal"]).done();
 }
 
