@@ -153,8 +153,12 @@ impl Sessions {
         span: &Span,
         bounds: FeedBounds,
     ) -> io::Result<HeldPage> {
-        let page = self.state.read().unsettled_page(home, since, span, bounds);
-        Ok(HeldPage { records: self.with_fields(page.records).await?, ..page })
+        loop {
+            let page = self.state.read().unsettled_page(home, since, span, bounds);
+            if let Some(records) = self.with_fields_if_unchanged(page.records).await? {
+                return Ok(HeldPage { records, ..page });
+            }
+        }
     }
 
     /// See [`State::unsettled_writes`](sojourn_core::State::unsettled_writes).
@@ -162,11 +166,27 @@ impl Sessions {
     /// # Errors
     /// The storage engine cannot be read.
     pub async fn unsettled_writes(&self, home: (RegionId, u32), since: Stamp, key: &Key) -> io::Result<Vec<Record>> {
-        let records = self.state.read().unsettled_writes(home, since, key);
-        let loaded = self.with_fields(records.into_iter().map(|record| (key.clone(), record)).collect()).await?;
-        Ok(loaded.into_iter().map(|(_, record)| Arc::unwrap_or_clone(record)).collect())
+        loop {
+            let records = self.state.read().unsettled_writes(home, since, key);
+            let records = records.into_iter().map(|record| (key.clone(), record)).collect();
+            if let Some(loaded) = self.with_fields_if_unchanged(records).await? {
+                return Ok(loaded.into_iter().map(|(_, record)| Arc::unwrap_or_clone(record)).collect());
+            }
+        }
     }
 
+    /// `None` if a record was replaced before its fields were loaded. An unreconciled write is then in the outbox, so the caller has
+    /// to look again. That ends, because each such write is replaced only once.
+    async fn with_fields_if_unchanged(
+        &self,
+        page: Vec<(Key, Arc<Record>)>,
+    ) -> io::Result<Option<Vec<(Key, Arc<Record>)>>> {
+        let ranks = Vec::from_iter(page.iter().map(|(_, record)| record.rank()));
+        let loaded = self.with_fields(page).await?;
+        Ok(loaded.iter().map(|(_, record)| record.rank()).eq(ranks).then_some(loaded))
+    }
+
+    /// A record that changes before its fields are loaded is returned in its new version.
     async fn with_fields(&self, page: Vec<(Key, Arc<Record>)>) -> io::Result<Vec<(Key, Arc<Record>)>> {
         let mut records = Vec::with_capacity(page.len());
         for (key, record) in page {

@@ -383,3 +383,5 @@ impl Machine for Sessions {
 mod large_sessions;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod unreconciled_writes;
