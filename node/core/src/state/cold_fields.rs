@@ -18,7 +18,7 @@ use std::{
     sync::Arc,
 };
 
-/// How many records one eviction looks at. This keeps the shard busy for about a millisecond.
+/// How many records one eviction looks at. The shard is locked meanwhile.
 pub const EVICTION_LOOKS_MAX: usize = 2_048;
 
 /// How many records an eviction looks at in vain before it gives up, if the cache has not grown.
