@@ -2,7 +2,7 @@
 
 use super::{
     Conflict, Edition, Event, HomeEpochs, JOURNAL, State, apply_context::ApplyContext, catch_up::LOOKS_MAX,
-    conflict_log::Side,
+    conflict_log::Side, tombstone_move::has_moved_since_its_end,
 };
 use crate::{
     Bug,
@@ -164,8 +164,8 @@ impl State {
         (merged != *known).then_some((merged, event))
     }
 
-    /// Whether a session may have been moved to the region that made a page, without that region knowing it when it
-    /// read the page. Then no other region may have the session.
+    /// Whether a session or a tombstone may have been moved to the region that made a page, without that region knowing it when it
+    /// read the page. Then no other region may have the record.
     fn may_be_on_its_way(&self, now: Stamp, theirs: &Theirs, record: &Record) -> bool {
         let others = self.followed.keys().map(|source| source.region).filter(|region| *region != theirs.region);
         // Several entries may have the stamp up to which a region has followed another, and the last of them may be
@@ -173,7 +173,8 @@ impl State {
         let since = record.written.saturating_add(u64::from(self.edition >= Edition::Format4));
         let knows = |region| theirs.held.get(&region).is_some_and(|held| *held >= since);
         let has_travelled = record.version.home_epoch > 0 && record.home != self.region;
-        has_travelled && record.is_live(now) && !others.chain([self.region]).all(knows)
+        let is_moved_tombstone = self.edition >= Edition::Format14 && has_moved_since_its_end(record);
+        has_travelled && (record.is_live(now) || is_moved_tombstone) && !others.chain([self.region]).all(knows)
     }
 
     /// A page of the sessions whose writes this shard orders, has ordered, or may have given away, in key order and

@@ -54,7 +54,7 @@ impl State {
 }
 
 /// A move is the only write to a tombstone, and is stamped after its end.
-fn has_moved_since_its_end(record: &Record) -> bool {
+pub(super) fn has_moved_since_its_end(record: &Record) -> bool {
     record.version.home_epoch > 0 && matches!(record.life.get(), Life::Dead { at, .. } if at < record.written)
 }
 

@@ -1,7 +1,10 @@
 //! Sessions move between home regions, and have exactly one at any time.
 
 use super::*;
-use crate::{ShardId, state::PendingMove};
+use crate::{
+    ShardId,
+    state::{Edition, PendingMove},
+};
 
 /// Three regions that replicate all changes to each other with any delay.
 struct World {
@@ -161,6 +164,39 @@ fn a_copy_from_before_a_session_came_to_its_new_home_does_not_end_it() {
     );
     world.does(0, "another", set("v", Expiry::Default));
     world.pull(1, 0, usize::MAX);
+    world.copy(0, 1);
+    assert_eq!(world.states[0].record(&key("s")), None);
+}
+
+/// Region 0 has destroyed a session that no other region has heard of, and given its tombstone to region 1.
+fn with_moved_tombstone(edition: Edition) -> World {
+    let mut world = World::new([1, 2, 3]);
+    world.states.iter_mut().for_each(|state| state.edition = edition);
+    world.does(0, "s", set("v", Expiry::Default));
+    world.does(0, "s", Op::Destroy);
+    assert_eq!(world.does(0, "s", Op::MoveTombstone { to: RegionId(1) }), Outcome::Done);
+    world
+}
+
+#[test]
+fn since_format_14_a_moved_tombstone_is_kept_until_its_new_home_has_it() {
+    for (edition, orderers) in [(Edition::Format13, vec![]), (Edition::Format14, vec![1])] {
+        let mut world = with_moved_tombstone(edition);
+        // Region 1 has logged entries since the move, so its copy is not older than the tombstone.
+        world.does(1, "other", set("v", Expiry::Default));
+        world.copy(0, 1);
+        world.copy(1, 0);
+        assert_eq!(world.orderers(), orderers, "{edition:?}");
+    }
+}
+
+#[test]
+fn a_copy_drops_a_moved_tombstone_that_its_new_home_has_collected() {
+    let mut world = with_moved_tombstone(Edition::Format14);
+    world.does(0, "other", set("v", Expiry::Default));
+    world.does(2, "another", set("v", Expiry::Default));
+    world.pull_all();
+    world.states[1].forget(&key("s"));
     world.copy(0, 1);
     assert_eq!(world.states[0].record(&key("s")), None);
 }
