@@ -44,6 +44,46 @@ fn no_byte_of_a_session_is_on_a_disk_outside_its_area() {
     story.marks_are_only_in_their_areas();
 }
 
+#[test]
+#[ignore = "waits ten seconds for the check that follows an outage: run by .ci/full"]
+fn an_id_that_is_duplicated_in_a_short_isolation_is_reported() {
+    duplicate_an_id_in_isolation(|_| {});
+}
+
+#[test]
+#[ignore = "a failover, and the check that follows an outage: run by .ci/full"]
+fn an_id_that_is_duplicated_in_isolation_is_reported_after_the_failback() {
+    duplicate_an_id_in_isolation(|cluster| {
+        let phase = || {
+            let status = cluster.shown_at(EU + 1, &["region", "status"]);
+            entry(&status["regions"], "region", "na")["phase"].as_str().unwrap_or_default().to_owned()
+        };
+        until_found("na is failed over", phase, |phase| phase == "open");
+    });
+}
+
+/// An isolated region cannot tell another area's id from a new one, and creates a second session.
+fn duplicate_an_id_in_isolation(before_healing: impl Fn(&Cluster)) {
+    let cluster = crate::spec_with_defaults("na,eu,apac", 1).flags(&["--wan-delay", "10ms"]).dev();
+    cluster.done(&["region", "areas", "set", "americas=na", "europe=eu", "asia=apac"]);
+    cluster.done(&["region", "policy", "--keep-serving", "true"]);
+    cluster.done(&["namespace", "set", "default", "--residency", "area"]);
+    assert_eq!(cluster.answer_at(APAC, "SET twice first"), "+OK");
+    for link in ["na-eu", "na-apac"] {
+        cluster.dev(&["wan", "cut", link]).done();
+    }
+    assert_eq!(cluster.answer_at(NA, "SET twice second"), "+OK");
+    before_healing(&cluster);
+    cluster.dev(&["wan", "heal"]).done();
+
+    let conflicts = || cluster.shown_at(NA + 1, &["region", "conflicts", "--show-ids"]);
+    let found = until_found("the duplicate id is reported", conflicts, |found| found[0]["session"] == "twice");
+    assert_eq!([&found[0]["kept"], &found[0]["home"], &found[0]["theirs"]["home"]], ["both", "na", "apac"]);
+    assert_eq!([NA, APAC].map(|port| cluster.answer_at(port, "GET twice")), ["second", "first"]);
+    cluster.change_at(NA, "DEL twice", ":1", ":0");
+    until("both sessions have ended", || [NA, APAC].map(|port| cluster.answer_at(port, "EXISTS twice")) == [":0"; 2]);
+}
+
 impl Story {
     /// A text for a session of this area. It looks random, so that no compression hides it.
     fn mark(&self, area: &'static [&'static str]) -> String {

@@ -1,8 +1,8 @@
 //! Finds ids that two residency areas each have a session for, and records them in the conflict log.
 //!
 //! While an area is unreachable, a write of one of its ids creates a second session elsewhere. Pinned sessions are not replicated
-//! between areas, so no stream reveals that. A region therefore stores when it lost contact with another area. Once all areas
-//! answer again, it asks them about each pinned session that it has created since.
+//! between areas, so no stream reveals that. A region therefore stores when it lost contact with another area, or began to serve in
+//! isolation. Once all areas answer again, it asks them about each pinned session that it has created since.
 
 use crate::{
     backend::{Backend, Unavailable, pages::Pages},
@@ -14,7 +14,7 @@ use crate::{
 use futures::future::{join_all, try_join_all};
 use sojourn_core::{
     Answer, Command, Condition, Expiry, Key, NamespaceId, Op, Projection, Query, RegionId, Stamp,
-    control::ControlState,
+    control::{ControlState, Phase},
     migration::PROGRESS,
     query::{Filter, Line},
     state::{Conflict, Side},
@@ -23,7 +23,7 @@ use sojourn_proto::sessions::Failure;
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout};
 
-/// How often other areas are probed. A duplicate can arise only after [`LOST_AFTER`] without an answer, so none is missed.
+/// How often other areas are probed. Except in isolation, a duplicate can arise only after [`LOST_AFTER`] without an answer.
 const PROBE_EVERY: Duration = Duration::from_secs(2);
 
 /// How long before an outage was noticed a duplicate may have been created, in ms. Covers a change of coordinator and clock skew.
@@ -39,12 +39,25 @@ const SINCE_FORMAT: u8 = 12;
 pub struct DuplicateIdCheck {
     store: Store,
     reachable_since: Instant,
+    /// When this node last checked whether it serves in isolation.
+    checked_at: Instant,
+    /// The start of the unchecked period, until it is stored. An isolated region has no lease to store it with.
+    unstored: Option<Stamp>,
 }
 
 impl DuplicateIdCheck {
     /// The controller for a node.
     pub fn new(store: Store) -> Self {
-        Self { store, reachable_since: Instant::now() }
+        Self { store, reachable_since: Instant::now(), checked_at: Instant::now(), unstored: None }
+    }
+
+    /// Notes an outage if another area does not answer, or this node has served in isolation, which a probe can outlast.
+    fn observe(&mut self, are_areas_reachable: bool) {
+        let period = std::mem::replace(&mut self.checked_at, Instant::now()).elapsed();
+        if !are_areas_reachable || self.store.host.has_served_in_isolation_within(period) {
+            self.reachable_since = Instant::now();
+            self.unstored.get_or_insert(self.store.now_ms().saturating_sub(MARGIN_MS));
+        }
     }
 }
 
@@ -56,24 +69,34 @@ impl Controller for DuplicateIdCheck {
     }
 
     async fn step(&mut self) -> StepResult {
-        let Some(check) = Check::of(&self.store) else { return Ok(self.stand_by()) };
-        let done = if !check.are_areas_reachable().await {
-            self.reachable_since = Instant::now();
-            check.note_outage().await
-        } else if self.reachable_since.elapsed() > LOST_AFTER {
+        let store = self.store.clone();
+        let Some(check) = Check::of(&store) else { return Ok(self.stand_by()) };
+        self.observe(check.are_areas_reachable().await);
+        let done = match self.unstored {
+            Some(since) if check.can_store() => check.note_outage(since).await.inspect(|()| self.unstored = None),
             // By now the returned area has had time to apply the deletes that it missed.
-            check.after_outage().await
-        } else {
-            Ok(())
+            None if self.reachable_since.elapsed() > LOST_AFTER => check.after_outage().await,
+            Some(_) | None => Ok(()),
         };
         done.inspect_err(|error| tracing::debug!(%error, "cannot check for ids that exist in two areas; will retry"))?;
         Ok(Next::Scheduled)
     }
 
     fn stand_by(&mut self) -> Next {
+        // This node may become the coordinator before the present one could store the outage.
+        self.observe(true);
+        let host = &self.store.host;
+        let is_failed_over = host.world().is_some_and(|world| !is_own_primary(&world, host.here()));
+        if !is_failed_over && !host.has_served_in_isolation_within(Duration::from_millis(MARGIN_MS)) {
+            self.unstored = None;
+        }
         self.reachable_since = Instant::now();
         Next::Scheduled
     }
+}
+
+fn is_own_primary(world: &ControlState, region: RegionId) -> bool {
+    world.regions.get(&region).is_some_and(|region| region.phase == Phase::Serving)
 }
 
 struct Check<'a> {
@@ -108,11 +131,15 @@ impl<'a> Check<'a> {
         join_all(self.primaries(&self.marker).map(answers)).await.into_iter().all(|answers| answers)
     }
 
-    async fn note_outage(&self) -> Result<(), Failure> {
+    fn can_store(&self) -> bool {
+        is_own_primary(&self.world, self.router.here) && !self.store.host.leases.has_waiver()
+    }
+
+    async fn note_outage(&self, since: Stamp) -> Result<(), Failure> {
         if self.unchecked_since().await?.is_some() {
             return Ok(());
         }
-        let value = self.store.now_ms().saturating_sub(MARGIN_MS).to_be_bytes().into();
+        let value = since.to_be_bytes().into();
         let op = Op::Set { value, expiry: Expiry::Never, condition: Condition::IfAbsent, get: false, owner: None };
         self.write(Command::internal(self.marker.clone(), op)).await
     }
