@@ -204,13 +204,15 @@ impl Evidence<'_> {
     /// Whether a session under an id that a client chose was at home in another area than that of `here`, in a region that could not
     /// be asked at some time from `from` to `to`. No copy shows then that the id is in use.
     fn is_hidden(&self, key: &Key, here: RegionId, from: Duration, to: Duration) -> bool {
-        if !self.regions.plan.areas || matches!(self.nature(key), Some(Nature::Minted | Nature::Owned)) {
-            return false;
-        }
-        let changes = self.reference.history(key).iter().filter(|change| change.by.at <= to);
+        self.homes_in_other_areas(key, here, to).any(|home| self.is_unreachable(home, here, from, to))
+    }
+
+    /// The regions outside the area of `here` that have had a session under an id that a client chose, up to `to`.
+    fn homes_in_other_areas(&self, key: &Key, here: RegionId, to: Duration) -> impl Iterator<Item = RegionId> {
+        let applies = self.regions.plan.areas && !matches!(self.nature(key), Some(Nature::Minted | Nature::Owned));
+        let changes = self.reference.history(key).iter().filter(move |change| applies && change.by.at <= to);
         let homes = changes.flat_map(|change| [change.record.home, change.by.region]);
-        let mut abroad = homes.filter(|home| area(*home) != area(here));
-        abroad.any(|home| self.is_unreachable(home, here, from, to))
+        homes.filter(move |home| area(*home) != area(here))
     }
 
     /// Whether `here` could not ask for the pinned sessions of a home region at some time from `from` to `to`.
@@ -232,8 +234,13 @@ impl Evidence<'_> {
     pub fn is_contested(&self, key: &Key) -> bool {
         let histories =
             self.reference.history(key).chunk_by(|one, next| one.record.incarnation == next.record.incarnation);
-        let is_blind =
-            |Change { by, .. }: &Change| self.is_hidden(key, by.region, by.at.saturating_sub(NEWS_WITHIN), by.at);
+        let is_blind = |Change { by, .. }: &Change| {
+            let since = by.at.saturating_sub(NEWS_WITHIN);
+            // A region that serves in isolation does not wait until the other areas count as lost.
+            let is_isolated = !self.regions.plan.waits_for_others() && self.was_isolated(by.region, since, by.at);
+            self.is_hidden(key, by.region, since, by.at)
+                || is_isolated && self.homes_in_other_areas(key, by.region, by.at).next().is_some()
+        };
         matches!(self.nature(key), Some(Nature::Contested | Nature::Brief))
             || histories.skip(1).any(|of_one| is_blind(&of_one[0]))
     }
