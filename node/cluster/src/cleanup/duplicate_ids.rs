@@ -1,8 +1,8 @@
 //! Finds ids that two residency areas each have a session for, and records them in the conflict log.
 //!
 //! While an area is unreachable, a write of one of its ids creates a second session elsewhere. Pinned sessions are not replicated
-//! between areas, so no stream reveals that. A region therefore stores when it lost contact with another area, or began to serve in
-//! isolation. Once all areas answer again, it asks them about each pinned session that it has created since.
+//! between areas, so no stream reveals that. A region therefore stores until when it was in contact with all areas, since it cannot store
+//! anything in isolation. After an outage or a change of coordinator, it asks them about each pinned session that it has created since.
 
 use crate::{
     backend::{Backend, Unavailable, pages::Pages},
@@ -26,7 +26,10 @@ use tokio::time::{Instant, timeout};
 /// How often other areas are probed. Except in isolation, a duplicate can arise only after [`LOST_AFTER`] without an answer.
 const PROBE_EVERY: Duration = Duration::from_secs(2);
 
-/// How long before an outage was noticed a duplicate may have been created, in ms. Covers a change of coordinator and clock skew.
+/// How often the stored time advances. After an outage, up to this much more is checked than necessary.
+const STORE_EVERY: Duration = Duration::from_secs(60);
+
+/// How long before the last contact a duplicate may have been created, in ms. Covers probes in flight and clock skew.
 const MARGIN_MS: u64 = 60_000;
 
 /// How many sessions are looked up at once.
@@ -41,14 +44,14 @@ pub struct DuplicateIdCheck {
     reachable_since: Instant,
     /// When this node last checked whether it serves in isolation.
     checked_at: Instant,
-    /// The start of the unchecked period, until it is stored. An isolated region has no lease to store it with.
-    unstored: Option<Stamp>,
+    /// When this node stored the time of the last contact, unless there may have been an outage since.
+    stored_at: Option<Instant>,
 }
 
 impl DuplicateIdCheck {
     /// The controller for a node.
     pub fn new(store: Store) -> Self {
-        Self { store, reachable_since: Instant::now(), checked_at: Instant::now(), unstored: None }
+        Self { store, reachable_since: Instant::now(), checked_at: Instant::now(), stored_at: None }
     }
 
     /// Notes an outage if another area does not answer, or this node has served in isolation, which a probe can outlast.
@@ -56,7 +59,7 @@ impl DuplicateIdCheck {
         let period = std::mem::replace(&mut self.checked_at, Instant::now()).elapsed();
         if !are_areas_reachable || self.store.host.has_served_in_isolation_within(period) {
             self.reachable_since = Instant::now();
-            self.unstored.get_or_insert(self.store.now_ms().saturating_sub(MARGIN_MS));
+            self.stored_at = None;
         }
     }
 }
@@ -72,31 +75,21 @@ impl Controller for DuplicateIdCheck {
         let store = self.store.clone();
         let Some(check) = Check::of(&store) else { return Ok(self.stand_by()) };
         self.observe(check.are_areas_reachable().await);
-        let done = match self.unstored {
-            Some(since) if check.can_store() => check.note_outage(since).await.inspect(|()| self.unstored = None),
-            // By now the returned area has had time to apply the deletes that it missed.
-            None if self.reachable_since.elapsed() > LOST_AFTER => check.after_outage().await,
-            Some(_) | None => Ok(()),
+        let done = match self.stored_at {
+            _ if !check.can_store() => Ok(()),
+            Some(at) if at.elapsed() < STORE_EVERY => Ok(()),
+            // By then the returned area has had time to apply the deletes that it missed.
+            None if self.reachable_since.elapsed() <= LOST_AFTER => check.begin().await,
+            stored_at => check.advance(stored_at.is_none()).await.map(|()| self.stored_at = Some(Instant::now())),
         };
         done.inspect_err(|error| tracing::debug!(%error, "cannot check for ids that exist in two areas; will retry"))?;
         Ok(Next::Scheduled)
     }
 
     fn stand_by(&mut self) -> Next {
-        // This node may become the coordinator before the present one could store the outage.
-        self.observe(true);
-        let host = &self.store.host;
-        let is_failed_over = host.world().is_some_and(|world| !is_own_primary(&world, host.here()));
-        if !is_failed_over && !host.has_served_in_isolation_within(Duration::from_millis(MARGIN_MS)) {
-            self.unstored = None;
-        }
-        self.reachable_since = Instant::now();
+        (self.reachable_since, self.stored_at) = (Instant::now(), None);
         Next::Scheduled
     }
-}
-
-fn is_own_primary(world: &ControlState, region: RegionId) -> bool {
-    world.regions.get(&region).is_some_and(|region| region.phase == Phase::Serving)
 }
 
 struct Check<'a> {
@@ -132,15 +125,27 @@ impl<'a> Check<'a> {
     }
 
     fn can_store(&self) -> bool {
-        is_own_primary(&self.world, self.router.here) && !self.store.host.leases.has_waiver()
+        let is_primary = self.world.regions.get(&self.router.here).is_some_and(|own| own.phase == Phase::Serving);
+        is_primary && !self.store.host.leases.has_waiver()
     }
 
-    async fn note_outage(&self, since: Stamp) -> Result<(), Failure> {
-        if self.unchecked_since().await?.is_some() {
-            return Ok(());
+    /// Starts the first unchecked period.
+    async fn begin(&self) -> Result<(), Failure> {
+        if self.unchecked_since().await?.is_some() { Ok(()) } else { self.store_contact(self.store.now_ms()).await }
+    }
+
+    /// Starts the next unchecked period, after looking for duplicates if the last one `had_outage`.
+    async fn advance(&self, had_outage: bool) -> Result<(), Failure> {
+        let began = self.store.now_ms();
+        if had_outage && let Some(since) = self.unchecked_since().await? {
+            self.look_up_all(since).await?;
         }
-        let value = since.to_be_bytes().into();
-        let op = Op::Set { value, expiry: Expiry::Never, condition: Condition::IfAbsent, get: false, owner: None };
+        self.store_contact(began).await
+    }
+
+    async fn store_contact(&self, at: Stamp) -> Result<(), Failure> {
+        let value = at.saturating_sub(MARGIN_MS).to_be_bytes().into();
+        let op = Op::Set { value, expiry: Expiry::Never, condition: Condition::Always, get: false, owner: None };
         self.write(Command::internal(self.marker.clone(), op)).await
     }
 
@@ -150,8 +155,7 @@ impl<'a> Check<'a> {
         Ok(view.fields.get(b"").and_then(|value| value.try_into().ok()).map(u64::from_be_bytes))
     }
 
-    async fn after_outage(&self) -> Result<(), Failure> {
-        let Some(since) = self.unchecked_since().await? else { return Ok(()) };
+    async fn look_up_all(&self, since: Stamp) -> Result<(), Failure> {
         let is_new = |line: &&Line| line.view.home == self.router.here && line.view.incarnation.stamp >= since;
         for namespace in &self.world.residency.staying {
             let mut pages = Pages::of(Arc::new(self.store.clone()), (*namespace, Filter::default()), PAGE, &[])?;
@@ -159,7 +163,7 @@ impl<'a> Check<'a> {
                 try_join_all(page?.lines.iter().filter(is_new).map(|line| self.look_up(*namespace, line))).await?;
             }
         }
-        self.write(Command::internal(self.marker.clone(), Op::Destroy)).await
+        Ok(())
     }
 
     /// Records a conflict for each other area that has a session with this id.
