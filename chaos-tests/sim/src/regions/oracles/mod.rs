@@ -234,12 +234,16 @@ impl Evidence<'_> {
     pub fn is_contested(&self, key: &Key) -> bool {
         let histories =
             self.reference.history(key).chunk_by(|one, next| one.record.incarnation == next.record.incarnation);
-        let is_blind = |Change { by, .. }: &Change| {
-            let since = by.at.saturating_sub(NEWS_WITHIN);
+        let is_blind = |Change { by, record, settled, .. }: &Change| {
+            // A creation that a failover missed appears in the history only where and when it was reconciled.
+            let age = Duration::from_millis(by.stamp.saturating_sub(record.incarnation.stamp));
+            let (creator, at) =
+                if *settled { (record.incarnation.region, by.at.saturating_sub(age)) } else { (by.region, by.at) };
+            let since = at.saturating_sub(NEWS_WITHIN);
             // A region that serves in isolation does not wait until the other areas count as lost.
-            let is_isolated = !self.regions.plan.waits_for_others() && self.was_isolated(by.region, since, by.at);
-            self.is_hidden(key, by.region, since, by.at)
-                || is_isolated && self.homes_in_other_areas(key, by.region, by.at).next().is_some()
+            let is_isolated = !self.regions.plan.waits_for_others() && self.was_isolated(creator, since, at);
+            self.is_hidden(key, creator, since, at)
+                || is_isolated && self.homes_in_other_areas(key, creator, at).next().is_some()
         };
         matches!(self.nature(key), Some(Nature::Contested | Nature::Brief))
             || histories.skip(1).any(|of_one| is_blind(&of_one[0]))
