@@ -7,7 +7,7 @@ use sojourn_test_kit::{
     cluster::{Cluster, eu, na},
     said, until, until_found,
 };
-use std::{cell::RefCell, collections::BTreeSet, fs, process::Command};
+use std::{cell::RefCell, collections::BTreeSet, fs, process::Command, thread::sleep, time::Duration};
 
 /// The Redis ports of the regions. One node each is enough here: the simulation erases regions of three.
 const NA: u16 = na(0);
@@ -62,20 +62,81 @@ fn an_id_that_is_duplicated_in_isolation_is_reported_after_the_failback() {
     });
 }
 
-/// An isolated region cannot tell another area's id from a new one, and creates a second session.
-fn duplicate_an_id_in_isolation(before_healing: impl Fn(&Cluster)) {
+#[test]
+#[ignore = "waits until the first session is too old to be checked by its own area: run by .ci/full"]
+fn an_id_that_is_duplicated_in_isolation_is_reported_after_a_restart() {
+    let cluster = pinned_cluster();
+    assert_eq!(cluster.answer_at(APAC, "SET twice first"), "+OK");
+    sleep(Duration::from_secs(135));
+    isolate_na(&cluster);
+    assert_eq!(cluster.answer_at(NA, "SET twice second"), "+OK");
+    for command in [&["kill", "na"][..], &["wan", "heal"], &["start", "na"]] {
+        cluster.dev(command).done();
+    }
+    expect_duplicate(&cluster);
+}
+
+#[test]
+#[ignore = "an isolation and its failback: run by .ci/full"]
+fn a_tombstone_does_not_hide_a_session_that_an_isolated_area_has_created() {
+    let cluster = pinned_cluster();
+    let ids = ["{id}read", "{id}saved", "{id}scripted", "{id}deleted", "{id}deleted-early"];
+    for id in ids {
+        assert_eq!(cluster.answer_at(APAC, &format!("SET {id} first")), "+OK");
+        assert_eq!(cluster.answer_at(APAC, &format!("DEL {id}")), ":1");
+    }
+    isolate_na(&cluster);
+    for id in ids {
+        assert_eq!(cluster.answer_at(NA, &format!("SET {id} second")), "+OK");
+    }
+    assert_eq!(cluster.answer_at(APAC, "DEL {id}deleted-early"), ":0");
+    cluster.dev(&["wan", "heal"]).done();
+    until("na is reachable", || cluster.answer_at(EU, "GET {id}read") == "second");
+    until("the early delete has arrived", || cluster.answer_at(NA, "EXISTS {id}deleted-early") == ":0");
+    until("apac finds the session", || cluster.answer_at(APAC, "GET {id}read") == "second");
+
+    for (command, reply) in [
+        ("EXISTS {id}read {id}saved {id}deleted-early", ":2"),
+        ("SET {id}saved third XX", "+OK"),
+        (r#"EVAL "return redis.call('APPEND', KEYS[1], '!')" 1 {id}scripted"#, ":7"),
+        ("DEL {id}deleted", ":1"),
+    ] {
+        assert_eq!(cluster.answer_at(APAC, command), reply, "{command}");
+    }
+    for port in [NA, EU, APAC] {
+        let read = |command| cluster.answer_at(port, command);
+        let replies = ["GET {id}saved", "GET {id}scripted", "EXISTS {id}deleted {id}deleted-early"].map(read);
+        assert_eq!(replies, ["third", "second!", ":0"]);
+    }
+}
+
+/// Three areas, whose regions keep serving in isolation.
+fn pinned_cluster() -> Cluster {
     let cluster = crate::spec_with_defaults("na,eu,apac", 1).flags(&["--wan-delay", "10ms"]).dev();
     cluster.done(&["region", "areas", "set", "americas=na", "europe=eu", "asia=apac"]);
     cluster.done(&["region", "policy", "--keep-serving", "true"]);
     cluster.done(&["namespace", "set", "default", "--residency", "area"]);
-    assert_eq!(cluster.answer_at(APAC, "SET twice first"), "+OK");
+    cluster
+}
+
+fn isolate_na(cluster: &Cluster) {
     for link in ["na-eu", "na-apac"] {
         cluster.dev(&["wan", "cut", link]).done();
     }
+}
+
+/// An isolated region cannot tell another area's id from a new one, and creates a second session.
+fn duplicate_an_id_in_isolation(before_healing: impl Fn(&Cluster)) {
+    let cluster = pinned_cluster();
+    assert_eq!(cluster.answer_at(APAC, "SET twice first"), "+OK");
+    isolate_na(&cluster);
     assert_eq!(cluster.answer_at(NA, "SET twice second"), "+OK");
     before_healing(&cluster);
     cluster.dev(&["wan", "heal"]).done();
+    expect_duplicate(&cluster);
+}
 
+fn expect_duplicate(cluster: &Cluster) {
     let conflicts = || cluster.shown_at(NA + 1, &["region", "conflicts", "--show-ids"]);
     let found = until_found("the duplicate id is reported", conflicts, |found| found[0]["session"] == "twice");
     assert_eq!([&found[0]["kept"], &found[0]["home"], &found[0]["theirs"]["home"]], ["both", "na", "apac"]);

@@ -17,7 +17,7 @@ use sojourn_core::{
     Answer, Command, Key, Projection, RegionId, Token,
     key_leases::Intent,
     policy::{Consistency, Reads},
-    request_routing::{Findings, Location, WriteStep, plan_write},
+    request_routing::{Findings, Location, ShardView, WriteStep, plan_write},
 };
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::timeout;
@@ -53,11 +53,13 @@ pub(super) async fn look_up(
         }
     }
     let lookups = Vec::from_iter(wanted.into_iter().map(|(key, is_required)| async move {
-        let search = view.router.search(view.held, &key, &Projection::Summary, false);
-        let searched = if is_required {
-            Some(search.await?)
+        let search = || view.router.search(view.held, &key, &Projection::Summary, false);
+        let searched = if view.may_be_replaced(&key) {
+            Some(Box::pin(view.router.find_replacement(view.held, &key, &Projection::Summary)).await)
+        } else if is_required {
+            Some(search().await?)
         } else {
-            timeout(OPTIONAL_TIMEOUT, search).await.ok().and_then(Result::ok)
+            timeout(OPTIONAL_TIMEOUT, search()).await.ok().and_then(Result::ok)
         };
         let location = match searched {
             Some(Searched { found: Some((region, _)), .. }) => Location::At(region),

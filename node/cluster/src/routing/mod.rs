@@ -1,8 +1,8 @@
 //! Executes the steps that [`sojourn_core::request_routing`] plans, at the leader of a shard.
 //!
 //! `view` is the planner's input, and `reads` and `writes` are its two loops. The other modules carry out one step each: `local_writes`,
-//! `forwarding`, `lookups`, `key_leases` (recalls), `colocation` and `in_transit` (moves), and `confirmations`. After a failover,
-//! `unreconciled` and `interrupted_writes` come before any step that leaves the region.
+//! `forwarding`, `lookups` and `replaced_ids`, `key_leases` (recalls), `colocation` and `in_transit` (moves), and `confirmations`. After a
+//! failover, `unreconciled` and `interrupted_writes` come before any step that leaves the region.
 
 mod colocation;
 mod confirmations;
@@ -18,6 +18,7 @@ pub(crate) mod lookups;
 mod move_commits;
 pub(crate) mod reads;
 mod remote_regions;
+mod replaced_ids;
 pub(crate) mod rollback_fence;
 pub(crate) mod rounds;
 pub(crate) mod snapshots;

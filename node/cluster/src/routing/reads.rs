@@ -38,6 +38,12 @@ pub(crate) async fn route(view: &LeaderView<'_>, query: &Query) -> Result<Answer
         Query::GetCopy { key, .. } => return Ok(from_any_replica(view, key)),
         _of_many => return Ok(HERE),
     };
+    if view.may_be_replaced(key)
+        && let Some((_, answer)) = Box::pin(view.router.find_replacement(view.held, key, projection)).await.found
+    {
+        view.router.still_answers(view.held, std::slice::from_ref(key)).await?;
+        return as_asked(query, answer).map(AnswerSource::Elsewhere);
+    }
     match plan_read(view, key, token) {
         ReadStep::Serve => Ok(HERE),
         step => Box::pin(Read { view, key, projection, token }.run(query, step)).await,
@@ -53,7 +59,7 @@ pub(crate) fn is_immediate(view: &LeaderView<'_>, query: &Query) -> bool {
         Query::GetLeased { key, .. } => return view.record(key).is_none(),
         other => return !matches!(other, Query::GetAtHome { .. }),
     };
-    plan_read(view, key, token).is_local()
+    plan_read(view, key, token).is_local() && !view.may_be_replaced(key)
 }
 
 /// For another region, which takes this one for the primary.

@@ -215,7 +215,7 @@ impl SessionRouter {
     }
 
     /// The other regions, except those that were forgotten or have to discard their data.
-    fn replicating_regions(&self) -> Vec<RegionId> {
+    pub(super) fn replicating_regions(&self) -> Vec<RegionId> {
         let mut regions = self.regions.regions();
         if let Some(world) = self.world.borrow().as_ref() {
             let is_primary = |id: &RegionId| world.regions.values().any(|home| home.holders().contains(id));

@@ -50,7 +50,7 @@ pub(crate) async fn read_at_primaries(
     for (position, pair) in queries.iter().zip(&*answers).enumerate().filter(|_| !unleased.is_empty()) {
         let (Query::Get { key, projection }, Answer::Record(_)) = pair else { continue };
         let primary = if let OrderedBy::Away(region) = view.place(key) { Some(region) } else { view.found_lately(key) };
-        if let Some(primary) = primary.filter(|primary| !view.refuses(key, *primary)) {
+        if let Some(primary) = primary.filter(|primary| !view.refuses(key, *primary) && !view.may_be_replaced(key)) {
             let (positions, steps) = by_primary.entry(primary).or_default();
             positions.push(position);
             steps.push((key.clone(), Op::Read { projection: projection.clone() }));

@@ -181,6 +181,10 @@ impl ShardView for LeaderView<'_> {
             && self.minted_in(key).is_none()
     }
 
+    fn may_be_replaced(&self, key: &Key) -> bool {
+        self.router.may_be_replaced(self.held, key, self.now)
+    }
+
     fn minted_in(&self, key: &Key) -> Option<RegionId> {
         self.router.minted_in(key)
     }

@@ -53,6 +53,8 @@ struct SourceState {
     old_stores: BTreeSet<NamespaceId>,
     /// Everything that it had committed at this time, on this node's boot clock, is here.
     at: Duration,
+    /// When its stream began, or resumed after its copies had become stale.
+    resumed: Duration,
 }
 
 impl SourceState {
@@ -107,6 +109,9 @@ impl Staleness {
     ) {
         let mut known = self.known.lock();
         let heard = known.heard.entry(source).or_default();
+        if heard.slots.is_empty() || !self.is_fresh(heard.at) {
+            heard.resumed = self.clock.boot();
+        }
         heard.at = at.max(heard.at);
         (heard.homes, heard.old_stores) = (homes, old_stores);
         if heard.slots != slots {
@@ -252,6 +257,14 @@ impl Staleness {
         Some(self.clock.boot().saturating_sub(latest))
     }
 
+    /// Whether the copies from a region have been fresh throughout the last `period`.
+    pub(crate) fn has_been_fresh_for(&self, region: RegionId, slot: Slot, period: Duration) -> bool {
+        let known = self.known.lock();
+        known.speaking(region, slot).is_some_and(|heard| {
+            self.is_fresh(heard.at) && heard.resumed.max(known.turned_at) + period <= self.clock.boot()
+        })
+    }
+
     /// Whether copies from this time may still answer.
     fn is_fresh(&self, heard: Duration) -> bool {
         heard + STALE_MAX >= self.clock.boot() || self.plants.has(Bug::StaleCopiesAnswer)
@@ -334,6 +347,23 @@ mod tests {
         assert_eq!((copies.found(&key(1)), copies.found_lately(&key(1))), (Some(EU), None));
         copies.note_remote_session(&key(1), EU);
         assert_eq!(copies.found_lately(&key(1)), Some(EU));
+    }
+
+    #[test]
+    fn an_interruption_of_a_stream_is_remembered_after_it_has_resumed() {
+        let (hands, copies) = new_leader();
+        let hear_at = |ms| {
+            hands.set_boot_ms(ms);
+            heard(&copies, EU, ms);
+        };
+        let is_fresh_for = |ms| copies.has_been_fresh_for(EU, key(1).slot(), Duration::from_millis(ms));
+        assert!(!is_fresh_for(0));
+        [500, 1_400, 2_300].into_iter().for_each(hear_at);
+        assert!(is_fresh_for(1_800) && !is_fresh_for(1_801));
+        hands.set_boot_ms(3_400);
+        assert!(!is_fresh_for(0));
+        [3_400, 3_900].into_iter().for_each(hear_at);
+        assert!(is_fresh_for(500) && !is_fresh_for(501));
     }
 
     #[test]

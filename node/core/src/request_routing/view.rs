@@ -20,7 +20,7 @@ pub struct RoutingPolicy {
 pub enum Location {
     /// This region is the key's primary.
     At(RegionId),
-    /// No region has a record.
+    /// No region has a record, or none that [replaces the tombstone](ShardView::may_be_replaced).
     Missing,
     /// None of the regions that answered has one.
     Uncertain,
@@ -87,6 +87,11 @@ pub trait ShardView {
 
     /// Whether the record is a tombstone that other regions may have collected.
     fn may_be_collected(&self, _key: &Key) -> bool {
+        false
+    }
+
+    /// Whether the record is a tombstone, and another area may have used its id again without being able to ask for it.
+    fn may_be_replaced(&self, _key: &Key) -> bool {
         false
     }
 

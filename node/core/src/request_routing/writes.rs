@@ -53,6 +53,8 @@ enum Lead {
     Record(RegionId),
     /// Only its id points there.
     Id(RegionId),
+    /// Its tombstone is there, and an unreachable area may have a later session.
+    UncertainEnd(RegionId),
     Missing,
     Uncertain,
     Unknown,
@@ -88,7 +90,8 @@ fn choose_region(
             || (policy.is_partial || policy.moves_keys) && has_step(command, key, |op| op.logs_out(view.now()));
         let is_failed_over = |region| view.minted_in(key).is_some_and(|home| home != region);
         match follow(view, policy, (command, key), findings)? {
-            Lead::Record(region) => {
+            Lead::UncertainEnd(region) if may_bury() => return Err(WriteStep::Bury(key.clone(), region)),
+            Lead::Record(region) | Lead::UncertainEnd(region) => {
                 primaries.insert(key.clone(), region);
                 regions.push(region);
             }
@@ -136,9 +139,11 @@ fn follow(
 ) -> Result<Lead, WriteStep> {
     let found = findings.locations.get(key).copied();
     // A new minted id is created wherever its command goes.
-    let lead_to = |region| match view.version(key).is_none() && view.minted_in(key).is_some() {
-        true => Lead::Id(region),
-        false => Lead::Record(region),
+    let lead_to = |region| match found {
+        _ if view.version(key).is_none() && view.minted_in(key).is_some() => Lead::Id(region),
+        None if policy.is_partial && view.may_be_replaced(key) => Lead::Unknown,
+        Some(Location::Uncertain) if policy.is_partial && view.may_be_replaced(key) => Lead::UncertainEnd(region),
+        _ => Lead::Record(region),
     };
     match (view.place(key), found) {
         (OrderedBy::Astray(_), _) => return Err(WriteStep::Redirect),

@@ -171,7 +171,8 @@ impl ApplyContext<'_> {
     }
 
     pub(super) fn bury(&mut self, key: &Key) -> Result<Outcome, Refusal> {
-        if self.state.records.contains_key(key) {
+        if let Some(known) = self.state.records.get(key) {
+            self.renew_tombstone(key, &known);
             return Ok(Outcome::Done);
         }
         let (home, at) = (self.home()?, self.stamp);
@@ -193,5 +194,23 @@ impl ApplyContext<'_> {
         };
         self.place(key, tombstone, Event::Del);
         Ok(Outcome::Done)
+    }
+
+    /// Makes a tombstone cover the sessions that other areas have created since it was written.
+    fn renew_tombstone(&mut self, key: &Key, old: &Record) {
+        let Life::Dead { at, collect_at, .. } = old.life.get() else { return };
+        if self.state.edition < Edition::Format14 || !self.state.residency.staying.contains(&key.namespace()) {
+            return;
+        }
+        let at = at.max(self.stamp);
+        let collect_at = collect_at.max(at.saturating_add(self.rules.tombstone_ms));
+        let renewed = Record {
+            incarnation: old.incarnation.destroyed_at(at),
+            version: self.next_version(key, old.home, old.version),
+            life: Life::Dead { at, collect_at, expired: false }.into(),
+            written: at,
+            ..old.clone()
+        };
+        self.place(key, renewed, Event::Touched);
     }
 }

@@ -171,6 +171,8 @@ impl Reader<'_> {
 fn has_changed(state: &State, now: Stamp, query: &Query, answer: &Answer) -> bool {
     let (Query::Get { key, .. }, Answer::Record(shown)) = (query, answer) else { return false };
     state.record(key).filter(|record| state.orders(key, record)).is_some_and(|record| match shown {
+        // Another area has replaced the tombstone.
+        Some(shown) if shown.incarnation > record.incarnation => false,
         Some(shown) => (shown.incarnation, shown.version) != (record.incarnation, record.version),
         None => state.is_alive(now, &|_, _| None, key, &record),
     })

@@ -9,7 +9,7 @@ use crate::{
     reconciliation::Orphaned,
     residency::{Residency, is_pseudonym},
     samples::{ALL, command, key, received, sent, set},
-    state::{JOURNAL, Revocation, UserRevocation},
+    state::{Edition, JOURNAL, Revocation, UserRevocation},
     tombstones::{Collectable, Return},
 };
 
@@ -250,6 +250,20 @@ fn a_destroy_that_could_not_ask_ends_the_session_later() {
     assert_eq!(run(&mut west, T + 2, "s", Op::Bury), Outcome::Done);
     copy(&west, &mut na);
     assert!(!lives(&na, "s"));
+}
+
+#[test]
+fn since_format_14_it_also_ends_a_session_that_is_later_than_its_tombstone() {
+    for (edition, survives) in [(Edition::Format13, true), (Edition::Format14, false)] {
+        let [mut west, _, mut na] = confined();
+        west.edition = edition;
+        run(&mut west, T + 1, "s", set("first", Expiry::Default));
+        run(&mut west, T + 2, "s", Op::Destroy);
+        run(&mut na, T + 3, "s", set("second", Expiry::Default));
+        assert_eq!(run(&mut west, T + 4, "s", Op::Bury), Outcome::Done);
+        copy(&west, &mut na);
+        assert_eq!(lives(&na, "s"), survives, "{edition:?}");
+    }
 }
 
 #[test]
