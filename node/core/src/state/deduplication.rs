@@ -7,7 +7,7 @@
 use super::{Footprint, Receipt, SlotAnswer, slot_numbers::SlotNumbers};
 use crate::{
     command::{Outcome, Refusal, Request},
-    ids::{Key, RegionId, Slot, Stamp},
+    ids::{Key, Slot, Stamp},
     query::View,
     session::Fields,
 };
@@ -345,12 +345,12 @@ impl AnswerStore {
         }
     }
 
-    /// Keeps of the answers of the regions that are `chosen` only that they were given. `None` stands for this one.
-    pub(super) fn forget_contents(&mut self, chosen: impl Fn(Option<RegionId>) -> bool) {
+    /// Keeps of the answers that are `chosen` by their footprint only that they were given.
+    pub(super) fn forget_contents(&mut self, chosen: impl Fn(Option<&Footprint>) -> bool) {
         let mut known = std::mem::take(&mut self.known);
         let answers = known.origins.values_mut().flat_map(|origin| origin.answers.values_mut());
         answers
-            .filter(|answer| chosen(answer.footprint.as_ref().map(|it| it.region)))
+            .filter(|answer| chosen(answer.footprint.as_ref()))
             .for_each(|answer| forget_contents(&mut answer.outcome));
         *self = Self::of(known);
     }

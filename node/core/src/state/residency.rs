@@ -7,6 +7,7 @@ use super::{
     bulk::{bounded, count},
     deduplication::forget_contents,
     index::List,
+    receipts::Footprint,
 };
 use crate::{
     Bug,
@@ -124,14 +125,16 @@ impl ApplyContext<'_> {
             }
         }
         if next.tightened > state.residency.tightened {
-            // Failovers and receipts leave answers here about sessions of another area, which would outlast the erasure.
+            // Failovers, moves and receipts leave answers here about sessions of another area, which would outlast the erasure.
             let (has_failed_over, here) = (state.rights.values().any(Right::has_changed_hands), state.region);
-            let is_foreign =
-                |by: Option<RegionId>| has_failed_over || by.is_some_and(|by| !next.is_same_area(here, by));
+            let has_left =
+                |(key, _): &(Key, _)| state.records.get(key).is_some_and(|it| next.is_abroad(here, key, &it));
+            let is_abroad = |it: &Footprint| !next.is_same_area(here, it.region) || it.keys.iter().any(has_left);
+            let is_foreign = |footprint: Option<&Footprint>| has_failed_over || footprint.is_some_and(is_abroad);
             state.answers.forget_contents(is_foreign);
             let aside = state.slots.belongings.values_mut().flat_map(|slot| &mut slot.answers);
             aside
-                .filter(|answer| is_foreign(answer.footprint.as_ref().map(|it| it.region)))
+                .filter(|answer| is_foreign(answer.footprint.as_ref()))
                 .for_each(|answer| forget_contents(&mut answer.outcome));
         }
         // A page that was asked for before lacks what may be held from now on.

@@ -244,6 +244,21 @@ fn answers_lose_their_contents_before_an_erasure_if_they_may_be_of_another_area(
 }
 
 #[test]
+fn an_answer_loses_its_contents_if_its_session_has_left_before_it_was_pinned() {
+    let (mut west, request) = (State::new(WEST, 1), Request { origin: 9, sequence: 1, settled: 1 });
+    copy(&State::new(NA, 1), &mut west);
+    run(&mut west, T + 6, "s", set("v", Expiry::Default));
+    let read = Command { request, ..command("s", Op::GetExpire { expiry: Expiry::Never }) };
+    west.apply(T + 7, read, &mut Vec::new());
+    let is_on_disk = |west: &State| west.remembered(request) == Some(Outcome::Bytes((*b"v").into()));
+    run(&mut west, T + 2_000, "s", Op::Release { to: NA, leaves_area: false });
+    commit_moves(&mut west, T + 2_001);
+    assert!(west.home(&key("s")) == Some(NA) && is_on_disk(&west));
+    confine(&mut west, 1, true);
+    assert!(!is_on_disk(&west));
+}
+
+#[test]
 fn a_destroy_that_could_not_ask_ends_the_session_later() {
     let [mut west, _, mut na] = confined();
     run(&mut na, T + 1, "s", set("v", Expiry::Default));
