@@ -80,7 +80,7 @@ fn an_id_that_is_duplicated_in_isolation_is_reported_after_a_restart() {
 #[ignore = "an isolation and its failback: run by .ci/full"]
 fn a_tombstone_does_not_hide_a_session_that_an_isolated_area_has_created() {
     let cluster = pinned_cluster();
-    let ids = ["{id}read", "{id}saved", "{id}scripted", "{id}deleted", "{id}deleted-early"];
+    let ids = ["{id}read", "{id}saved", "{id}scripted", "{id}deleted", "{id}deleted-early", "{id}deleted-in-eu"];
     for id in ids {
         assert_eq!(cluster.answer_at(APAC, &format!("SET {id} first")), "+OK");
         assert_eq!(cluster.answer_at(APAC, &format!("DEL {id}")), ":1");
@@ -90,9 +90,12 @@ fn a_tombstone_does_not_hide_a_session_that_an_isolated_area_has_created() {
         assert_eq!(cluster.answer_at(NA, &format!("SET {id} second")), "+OK");
     }
     assert_eq!(cluster.answer_at(APAC, "DEL {id}deleted-early"), ":0");
+    for command in ["EXISTS {id}deleted-in-eu", "DEL {id}deleted-in-eu"] {
+        assert_eq!(cluster.answer_at(EU, command), ":0", "{command}");
+    }
     cluster.dev(&["wan", "heal"]).done();
     until("na is reachable", || cluster.answer_at(EU, "GET {id}read") == "second");
-    until("the early delete has arrived", || cluster.answer_at(NA, "EXISTS {id}deleted-early") == ":0");
+    until("the deletes have arrived", || cluster.answer_at(NA, "EXISTS {id}deleted-early {id}deleted-in-eu") == ":0");
     until("apac finds the session", || cluster.answer_at(APAC, "GET {id}read") == "second");
 
     for (command, reply) in [

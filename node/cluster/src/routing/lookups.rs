@@ -35,7 +35,7 @@ type Answers = Vec<(RegionId, Result<Answer, Unavailable>)>;
 pub(super) struct Searched {
     /// The region that orders its latest session, and its answer.
     pub found: Option<(RegionId, Answer)>,
-    /// Whether the id counts as missing although a region that may have it could not be asked.
+    /// Whether a region that may have the id could not be asked.
     pub is_partial: bool,
 }
 
@@ -62,6 +62,11 @@ pub(super) async fn look_up(
             timeout(OPTIONAL_TIMEOUT, search()).await.ok().and_then(Result::ok)
         };
         let location = match searched {
+            Some(Searched { found: Some((region, answer)), is_partial: true })
+                if view.router.is_reusable_tombstone(view.held, &key, &answer) =>
+            {
+                Location::UncertainEnd(region)
+            }
             Some(Searched { found: Some((region, _)), .. }) => Location::At(region),
             Some(Searched { is_partial: true, .. }) => Location::Uncertain,
             Some(_) => Location::Missing,
@@ -110,7 +115,7 @@ impl SessionRouter {
     ) -> Result<Searched, WriteError> {
         let at = |region, answer| Ok(Searched { found: Some((region, answer)), is_partial: false });
         let (mut latest, mut silent, mut sent_to, copies) = (None, None, None, held.updated_staleness());
-        let mut is_partial = false;
+        let (mut is_partial, has_all_answers) = (false, answers.len() >= self.replicating_regions().len());
         for (region, answer) in answers {
             match answer {
                 Ok(answer @ Answer::Withheld(_)) => return at(region, answer),
@@ -131,8 +136,11 @@ impl SessionRouter {
             }
         }
         if let Some((_, region, answer)) = latest {
-            copies.iter().for_each(|copies| copies.note_remote_session(key, region));
-            return at(region, answer);
+            let is_partial = is_partial || silent.is_some() || !has_all_answers;
+            // Otherwise the next write would go there without a lookup.
+            let is_certain = !(is_partial && self.is_reusable_tombstone(held, key, &answer));
+            copies.iter().for_each(|copies| copies.note_remote_write(key, region, is_certain));
+            return Ok(Searched { found: Some((region, answer)), is_partial });
         }
         if let (None, Some(home)) = (silent, sent_to) {
             // A region knows the session but does not order it: the session is moving to a region that has not

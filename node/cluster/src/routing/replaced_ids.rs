@@ -7,6 +7,7 @@ use super::{
     SessionRouter,
     lookups::{OPTIONAL_TIMEOUT, Searched},
     rounds::SILENT_AFTER,
+    view::is_partial,
     waits::WaitReason,
 };
 use crate::shards::Shard;
@@ -30,6 +31,11 @@ impl SessionRouter {
         let copies = held.updated_staleness();
         let could_ask = |region| copies.as_ref().is_some_and(|it| it.has_been_fresh_for(region, key.slot(), uncovered));
         self.minted_in(key).is_none() && !self.replicating_regions().into_iter().all(could_ask)
+    }
+
+    /// Whether an answer shows a tombstone whose id another area can use again without knowing of it.
+    pub(super) fn is_reusable_tombstone(&self, held: &Shard, key: &Key, answer: &Answer) -> bool {
+        matches!(answer, Answer::Seen { view: None, .. }) && is_partial(held, key) && self.minted_in(key).is_none()
     }
 
     /// Asks the other regions for a live session that is later than the local tombstone. Such sessions are rare, so a region that does

@@ -24,6 +24,8 @@ pub enum Location {
     Missing,
     /// None of the regions that answered has one.
     Uncertain,
+    /// This region has a pinned tombstone, and one that did not answer may have a later session.
+    UncertainEnd(RegionId),
     /// The lookup failed. Only a write that replaces the session anyway goes on.
     Unanswered,
 }

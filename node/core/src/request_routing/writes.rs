@@ -148,6 +148,7 @@ fn follow(
     match (view.place(key), found) {
         (OrderedBy::Astray(_), _) => return Err(WriteStep::Redirect),
         (_, Some(Location::At(region))) => return Ok(Lead::Record(region)),
+        (_, Some(Location::UncertainEnd(region))) => return Ok(Lead::UncertainEnd(region)),
         (OrderedBy::Here, _) => return Ok(lead_to(view.here())),
         (OrderedBy::Away(region), _) => {
             return view
@@ -175,7 +176,7 @@ fn follow(
     Ok(match found.or_else(|| view.absence(key)) {
         Some(Location::Missing) => Lead::Missing,
         Some(Location::Uncertain) => Lead::Uncertain,
-        Some(Location::At(_) | Location::Unanswered) | None => Lead::Unknown,
+        Some(Location::At(_) | Location::UncertainEnd(_) | Location::Unanswered) | None => Lead::Unknown,
     })
 }
 
