@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use sojourn_cluster::backend::{Backend, pauses};
 use sojourn_consensus::certificates::Protocol;
 use sojourn_gateway::{access::AddressPlace, client_stream::ClientStream, turn_away::turn_away};
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpStream},
@@ -78,7 +78,17 @@ async fn accept_all(
     drop(listener);
     // This node has just handed over what it led.
     server.primary.look(&server);
-    stop(&server, connections).await;
+    // Draining connections are still served, and a gap between looks would count as a pause of the process.
+    let mut stopped = pin!(stop(&server, connections));
+    loop {
+        tokio::select! {
+            biased;
+            () = &mut stopped => break,
+            _ = looks.tick() => server.pauses.look(),
+        }
+    }
+    // The other endpoints may drain for longer.
+    server.pauses.stop_looking();
 }
 
 /// What Redis answers to clients beyond its `maxclients`.

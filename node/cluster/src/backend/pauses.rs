@@ -52,6 +52,11 @@ impl Pauses {
         self.look_at(self.now_ms());
     }
 
+    /// Must follow the last call of [`Self::look`], or the time since then counts as a pause.
+    pub fn stop_looking(&self) {
+        self.looked_ms.store(u64::MAX, Release);
+    }
+
     /// Whether a request that is read now may have been sent before or during a pause.
     pub fn was_paused_recently(&self) -> bool {
         self.is_just_over_at(self.now_ms())
@@ -113,6 +118,14 @@ mod tests {
         assert!(pauses.is_just_over_at(55_000), "before anybody has looked");
         look_during(&pauses, 55_001..57_000);
         assert_eq!([57_000, 57_001].map(|now_ms| pauses.is_just_over_at(now_ms)), [true, false]);
+    }
+
+    #[test]
+    fn the_time_after_the_last_look_is_no_pause() {
+        let pauses = Pauses::default();
+        look_during(&pauses, 0..1_001);
+        pauses.stop_looking();
+        assert_eq!((pauses.is_just_over_at(9_000), pauses.last_long_at(9_000)), (false, None));
     }
 
     #[test]
