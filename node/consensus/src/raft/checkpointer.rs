@@ -24,7 +24,7 @@ use openraft::{EntryPayload, alias::SnapshotOf};
 use parking_lot::Mutex;
 use sojourn_core::{Bug, NodeId};
 use sojourn_storage::{
-    engine::{Engine, KEY_FIRST_BYTE_MAX, blocking},
+    engine::{Engine, KEY_FIRST_BYTE_MAX, Replacement, blocking},
     env::{Env, tasks::halt},
     log::{GroupId, GroupLog, Pacer},
 };
@@ -36,7 +36,7 @@ use std::{
     },
     time::Duration,
 };
-use tokio::sync::Notify;
+use tokio::sync::{Notify, OwnedMutexGuard};
 
 /// How long to wait before retrying a write that failed because the disk was full.
 pub(super) const NO_ROOM_PAUSE: Duration = Duration::from_secs(1);
@@ -56,7 +56,7 @@ const BEHIND_TIMES_MAX: u64 = 8;
 const AGES_MAX: u64 = 10;
 
 /// See the module's documentation.
-pub(super) struct Checkpointer<M> {
+pub(super) struct Checkpointer<M: Machine> {
     env: Env,
     engine: Arc<dyn Engine>,
     group: GroupId,
@@ -73,7 +73,9 @@ pub(super) struct Checkpointer<M> {
     durable: Mutex<Position>,
     tombstone: Mutex<ReplicaTombstone>,
     /// Locked while the engine's rows of this group are written.
-    writing: tokio::sync::Mutex<()>,
+    writing: Arc<tokio::sync::Mutex<()>>,
+    /// The snapshot that Raft is about to install.
+    staged: Mutex<Option<Staged<M>>>,
     /// Triggered when enough has changed for a write.
     pub wake: Arc<Notify>,
     /// The share of the limits that the next write waits for, in thousandths.
@@ -84,6 +86,15 @@ pub(super) struct Checkpointer<M> {
     written: Notify,
     failing: AtomicBool,
     stopping: AtomicBool,
+}
+
+/// A snapshot whose rows are loaded and written, so that installing it reads no file.
+struct Staged<M: Machine> {
+    name: String,
+    replacement: Box<dyn Replacement>,
+    loaded: <M::Loading as Loading>::Loaded,
+    /// Last, so that it is released after an abandoned replacement has been dropped.
+    writing: OwnedMutexGuard<()>,
 }
 
 impl<M: Machine> Checkpointer<M> {
@@ -124,7 +135,8 @@ impl<M: Machine> Checkpointer<M> {
             position: Mutex::new(position.clone()),
             durable: Mutex::new(position),
             tombstone: past.into(),
-            writing: tokio::sync::Mutex::default(),
+            writing: Arc::default(),
+            staged: Mutex::default(),
             wake: Arc::default(),
             stored_bytes: 0.into(),
             written: Notify::new(),
@@ -205,11 +217,14 @@ impl<M: Machine> Checkpointer<M> {
 
     /// Slows down applying so that unwritten changes cannot pile up in memory without limit. It does not wait while
     /// writes fail, for example because the disk is full: reads continue then, and the log refuses new writes when it
-    /// has no space.
+    /// has no space. Nor does it wait for a staged snapshot, which blocks writes until the entries before it are applied.
     async fn let_engine_catch_up(&self) {
         let bound = self.options.unsaved_bytes_max.saturating_mul(BEHIND_TIMES_MAX);
         while self.machine.unsaved_bytes() > bound && !self.failing.load(Relaxed) {
             let written = self.written.notified();
+            if self.staged.lock().is_some() {
+                return;
+            }
             self.wake.notify_one();
             written.await;
         }
@@ -328,15 +343,52 @@ impl<M: Machine> Checkpointer<M> {
         self.stopping.store(true, Relaxed);
     }
 
-    /// Replaces the state machine and the engine's rows with a received snapshot. Waits while the disk is full: Raft cannot do
-    /// without a snapshot that it has accepted.
+    /// Reads a received snapshot before Raft sees it. A corrupt file can still be refused then, whereas Raft cannot do without a
+    /// snapshot that it has accepted. Nothing is saved until [`Self::install`] or [`Self::unstage`].
+    pub async fn stage(&self, meta: &Position, file: &SnapshotFile) -> io::Result<()> {
+        self.with_room(|| async {
+            // Raft ignores it otherwise.
+            if self.applied_id() < meta.last_log_id {
+                let staged = self.read_file(meta, file).await?;
+                *self.staged.lock() = Some(staged);
+                self.written.notify_waiters();
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// Drops a staged snapshot that Raft has not installed.
+    pub fn unstage(&self) {
+        let _abandoned = self.staged.lock().take();
+    }
+
+    /// Replaces the state machine and the engine's rows with a received snapshot.
     pub async fn install(&self, meta: &Position, snapshot: Snapshot) -> io::Result<()> {
         let Snapshot::Arrived(file) = snapshot else {
             return Err(malformed("cannot install a snapshot that was not received"));
         };
+        self.with_room(|| async {
+            let staged = self.staged.lock().take().filter(|staged| staged.name == file.name());
+            let Staged { replacement, loaded, writing: _writing, .. } = match staged {
+                Some(staged) => staged,
+                None => self.read_file(meta, &file).await?,
+            };
+            let commit = blocking(&self.env, "engine-commit", replacement.commit());
+            self.machine.adopt(index_of(meta), loaded, Box::pin(commit)).await?;
+            self.pace.learn(self.node.0, self.group, &meta.last_membership);
+            *self.position.lock() = meta.clone();
+            *self.durable.lock() = meta.clone();
+            Ok(())
+        })
+        .await
+    }
+
+    /// Repeats a step of an installation while the disk is full. Other errors of the disk fail the node.
+    async fn with_room<F: Future<Output = io::Result<()>>>(&self, attempt: impl Fn() -> F) -> io::Result<()> {
         let mut pause = NO_ROOM_PAUSE;
-        let installed = loop {
-            match self.install_file(meta, &file).await {
+        let ended = loop {
+            match attempt().await {
                 Err(error) if error.kind() == io::ErrorKind::StorageFull => {
                     if pause == NO_ROOM_PAUSE {
                         tracing::warn!(
@@ -347,49 +399,41 @@ impl<M: Machine> Checkpointer<M> {
                     tokio::time::sleep(pause).await;
                     pause = INSTALL_PAUSE_MAX.min(pause * 2);
                 }
-                installed => break installed,
+                ended => break ended,
             }
         };
         let is_of_disk =
             |error: &&io::Error| !matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::BrokenPipe);
-        if let Some(error) = installed.as_ref().err().filter(is_of_disk) {
+        if let Some(error) = ended.as_ref().err().filter(is_of_disk) {
             self.fail("install a snapshot for the log in", error);
         }
-        installed
+        ended
     }
 
-    async fn install_file(&self, meta: &Position, file: &SnapshotFile) -> io::Result<()> {
-        let (engine, group, mut loading, source) =
+    async fn read_file(&self, meta: &Position, file: &SnapshotFile) -> io::Result<Staged<M>> {
+        let (engine, group, mut loading, file) =
             (self.engine.clone(), self.group, self.machine.loading(), file.clone());
-        let past = encode(&self.tombstone())?;
-        let _writing = self.writing.lock().await;
+        let writing = self.writing.clone().lock_owned().await;
         if self.stopping.load(Relaxed) {
             return Err(io::Error::new(io::ErrorKind::BrokenPipe, "the replica has stopped"));
         }
-        let mut pacer = self.pacer.clone();
-        let read = blocking(&self.env, "engine-install", async move {
-            let mut rows = SnapshotReader::open(&source)?;
-            let meta = rows.meta().clone();
+        let (past, announced, mut pacer) = (encode(&self.tombstone())?, meta.last_log_id, self.pacer.clone());
+        let read = async move {
+            let mut rows = SnapshotReader::open(&file)?;
+            if rows.meta().last_log_id != announced {
+                return Err(malformed("the snapshot's log position differs from the one its sender announced"));
+            }
             let mut replacement = engine.replace(group)?;
-            replacement.put(POSITION_KEY, &encode_position(&meta)?)?;
+            replacement.put(POSITION_KEY, &encode_position(rows.meta())?)?;
             replacement.put(PAST_KEY, &past)?;
             rows.each(&mut |key, value| {
                 pacer.pass(key.len() + value.len());
                 replacement.put(key, value)?;
                 if key < M::Loading::KEY_END { loading.take(key, value) } else { Ok(()) }
             })?;
-            Ok((meta, replacement, loading.complete()))
-        });
-        let (written, replacement, loading) = read.await?;
-        if written.last_log_id != meta.last_log_id {
-            return Err(malformed("the snapshot's log position differs from the one its sender announced"));
-        }
-        let commit = blocking(&self.env, "engine-commit", replacement.commit());
-        self.machine.adopt(index_of(meta), loading, Box::pin(commit)).await?;
-        self.pace.learn(self.node.0, self.group, &meta.last_membership);
-        *self.position.lock() = meta.clone();
-        *self.durable.lock() = meta.clone();
-        Ok(())
+            Ok(Staged { name: file.name(), replacement, loaded: loading.complete(), writing })
+        };
+        blocking(&self.env, "engine-install", read).await
     }
 }
 

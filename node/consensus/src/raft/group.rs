@@ -8,15 +8,17 @@ use super::{
     log_times::LogTimes,
     network::Link,
     options::{GroupOptions, GroupParts},
+    position::Position,
     replica_tombstone::ReplicaTombstone,
     rpc_server::{Group, RaftServer},
+    snapshot_file::SnapshotFile,
     snapshot_receiver::SnapshotReceiver,
     state_machine::{Adapter, Machine},
     types::{Applied, LeaderId, LogEntry, LogId, Proposal, Types, payload_bytes},
     vote_history::VoteHistory,
 };
 use crate::peers::Rpc;
-use futures::future::select;
+use futures::future::{BoxFuture, select};
 use openraft::{
     EmptyNode, EntryPayload,
     alias::WatchReceiverOf,
@@ -453,6 +455,14 @@ impl<M: Machine> Group for RunningGroup<M> {
 
     fn incoming(&self) -> &Mutex<SnapshotReceiver> {
         &self.incoming
+    }
+
+    fn stage<'a>(&'a self, meta: &'a Position, file: &'a SnapshotFile) -> BoxFuture<'a, io::Result<()>> {
+        Box::pin(self.checkpointer.stage(meta, file))
+    }
+
+    fn unstage(&self) {
+        self.checkpointer.unstage();
     }
 
     fn append_gate(&self) -> &Arc<RwLock<()>> {

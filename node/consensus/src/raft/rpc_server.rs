@@ -6,14 +6,16 @@
 use super::{
     calls::{self, Core},
     network::{decode_append, service, take_sized},
+    position::Position,
     snapshot::{PieceAnswer, PieceHead, Snapshot},
+    snapshot_file::SnapshotFile,
     snapshot_receiver::SnapshotReceiver,
     types::{LeaderId, LogEntry, Types, Vote, decode, encode},
     vote_history::VoteHistory,
 };
 use crate::peers::Reply;
 use bytes::{Buf, Bytes};
-use futures::StreamExt;
+use futures::{StreamExt, future::BoxFuture};
 use openraft::{
     alias::SnapshotOf,
     raft::{AppendEntriesRequest, TransferLeaderError, TransferLeaderRequest, VoteRequest, VoteResponse},
@@ -54,6 +56,10 @@ pub trait Group: Send + Sync + 'static {
     fn transfer_refusal(&self, request: &TransferLeaderRequest<Types>) -> Option<TransferLeaderError<Types>>;
     /// The snapshot that is being received.
     fn incoming(&self) -> &tokio::sync::Mutex<SnapshotReceiver>;
+    /// Reads a received snapshot, so that Raft accepts only one that can be installed.
+    fn stage<'a>(&'a self, meta: &'a Position, file: &'a SnapshotFile) -> BoxFuture<'a, io::Result<()>>;
+    /// Drops that snapshot, unless it was installed.
+    fn unstage(&self);
     /// Shared by the appends that openraft has not answered yet, and held alone while a snapshot is installed.
     fn append_gate(&self) -> &Arc<RwLock<()>>;
     /// The leader says which trace an entry belongs to.
@@ -235,13 +241,28 @@ pub(super) async fn take_piece(group: &dyn Group, mut body: Bytes) -> io::Result
         Ok(file) => file,
         Err(next) => return Ok(PieceAnswer::Continue(next)),
     };
+    if let Err(error) = group.stage(&head.meta, &file).await {
+        tracing::warn!(%error, "rejected a received snapshot; the leader will send it again");
+        incoming.remove(file).await?;
+        return Err(error);
+    }
+    let staged = Unstage(group);
     let snapshot = SnapshotOf::<Types, _> { meta: head.meta, snapshot: Snapshot::Arrived(file.clone()) };
     let stopped = stop_appends(group).await;
     let response = group.raft().install_full_snapshot(head.vote, snapshot).await;
-    drop(stopped);
+    drop((stopped, staged));
     // Also if it was not installed: the replica may have got further meanwhile, or follow a later leader.
     incoming.remove(file).await?;
     Ok(PieceAnswer::Finished(response.map_err(io::Error::other)?.vote))
+}
+
+/// A staged snapshot blocks checkpoints, so it must not outlast its request.
+struct Unstage<'a>(&'a dyn Group);
+
+impl Drop for Unstage<'_> {
+    fn drop(&mut self) {
+        self.0.unstage();
+    }
 }
 
 /// Refuses appends, and waits until openraft has no queued commands.

@@ -164,6 +164,8 @@ impl<'a> SnapshotWriter<'a> {
 /// Reads a snapshot whose checksum was verified.
 pub struct SnapshotReader<'a> {
     file: &'a SnapshotFile,
+    /// The checksum up to the end of each piece of [`GATHER_BYTES`]. Reading the rows can take minutes, so each is verified again.
+    checksums: Vec<u32>,
     offset: u64,
     end: u64,
     buffer: Vec<u8>,
@@ -178,19 +180,18 @@ impl<'a> SnapshotReader<'a> {
     /// The file is damaged, or the disk fails.
     pub fn open(file: &'a SnapshotFile) -> io::Result<Self> {
         let end = file.length().checked_sub(CHECKSUM_BYTES).ok_or_else(|| damaged(file, "truncated"))?;
-        let (mut offset, mut crc) = (0, 0);
+        let (mut offset, mut crc, mut checksums) = (0, 0, Vec::new());
         while offset < end {
-            let bytes = file.read(offset, gather(end - offset))?;
-            if bytes.is_empty() {
-                return Err(damaged(file, "truncated"));
-            }
+            let bytes = read_piece(file, offset, end)?;
             crc = crc32c::crc32c_append(crc, &bytes);
+            checksums.push(crc);
             offset += bytes.len() as u64;
         }
         if file.read(end, CHECKSUM_BYTES as usize)? != crc.to_le_bytes() {
             return Err(damaged(file, "corrupt (checksum mismatch)"));
         }
-        let mut reader = Self { file, offset: 0, end, buffer: Vec::new(), taken: 0, meta: Position::default() };
+        let mut reader =
+            Self { file, checksums, offset: 0, end, buffer: Vec::new(), taken: 0, meta: Position::default() };
         let length = reader.number()? as usize;
         if length > HEAD_BYTES_MAX {
             return Err(malformed("invalid snapshot header"));
@@ -234,19 +235,33 @@ impl<'a> SnapshotReader<'a> {
             }
             self.buffer.drain(..self.taken);
             self.taken = 0;
-            let wanted = usize::try_from(missing).map_err(io::Error::other)?.max(gather(self.end - self.offset));
-            let more = self.file.read(self.offset, wanted)?;
-            self.offset += more.len() as u64;
-            self.buffer.extend_from_slice(&more);
+            while self.buffer.len() < length {
+                self.buffer_piece()?;
+            }
         }
         let from = self.taken;
         self.taken += length;
         self.buffer.get(from..self.taken).ok_or_else(|| malformed("truncated snapshot rows"))
     }
+
+    fn buffer_piece(&mut self) -> io::Result<()> {
+        let number = usize::try_from(self.offset / GATHER_BYTES as u64).map_err(io::Error::other)?;
+        let piece = read_piece(self.file, self.offset, self.end)?;
+        let before = number.checked_sub(1).map_or(0, |previous| self.checksums[previous]);
+        if crc32c::crc32c_append(before, &piece) != self.checksums[number] {
+            return Err(damaged(self.file, "corrupt (checksum mismatch)"));
+        }
+        self.offset += piece.len() as u64;
+        self.buffer.extend_from_slice(&piece);
+        Ok(())
+    }
 }
 
-fn gather(left: u64) -> usize {
-    usize::try_from(left).map_or(GATHER_BYTES, |left| left.min(GATHER_BYTES))
+/// Reads [`GATHER_BYTES`], or what is left before `end`.
+fn read_piece(file: &SnapshotFile, offset: u64, end: u64) -> io::Result<Vec<u8>> {
+    let wanted = usize::try_from(end - offset).map_or(GATHER_BYTES, |left| left.min(GATHER_BYTES));
+    let piece = file.read(offset, wanted)?;
+    if piece.len() == wanted { Ok(piece) } else { Err(damaged(file, "truncated")) }
 }
 
 /// A snapshot can be made again, so one that has gone missing is no reason to stop the node.
@@ -263,6 +278,29 @@ fn damaged(file: &SnapshotFile, what: &str) -> io::Error {
 mod tests {
     use super::*;
     use sojourn_storage::env::RealEnv;
+
+    #[tokio::test]
+    async fn damage_after_the_verification_yields_no_wrong_row() {
+        let (env, directory) = (RealEnv::current(), tempfile::tempdir().expect("a directory"));
+        let path = directory.path().join("snapshot");
+        let (outside, value) = (env.disk.open(&path, true).expect("created"), vec![7; 3 * GATHER_BYTES / 2]);
+        let mut writer = SnapshotWriter::begin(&*outside, &Position::default()).expect("begun");
+        (1..=3).for_each(|key| writer.put(&[key], &value).expect("written"));
+        writer.finish().await.expect("written");
+        let file = SnapshotFile::open(&env.disk, &path).expect("there");
+        let [mut before, mut after] = [(); 2].map(|()| SnapshotReader::open(&file).expect("verified"));
+        let read = |reader: &mut SnapshotReader<'_>| {
+            let mut intact = Vec::new();
+            let ended = reader.each(&mut |_, found| {
+                intact.push(found == value);
+                Ok(())
+            });
+            (intact, ended.is_ok())
+        };
+        assert_eq!(read(&mut before), (vec![true; 3], true));
+        outside.write_at(file.length() - 100, &[6]).expect("damaged");
+        assert_eq!(read(&mut after), (vec![true; 2], false));
+    }
 
     #[tokio::test]
     async fn a_file_is_freed_in_steps_unless_somebody_still_reads_it() {

@@ -55,7 +55,7 @@ impl SnapshotReceiver {
     /// Stores a piece. Returns the offset at which to continue, or the complete snapshot.
     ///
     /// # Errors
-    /// The error of the disk, or the snapshot is corrupt. Names that contain a path are refused.
+    /// The error of the disk. Names that contain a path are refused.
     pub async fn take(&mut self, head: &PieceHead, piece: Bytes) -> io::Result<Result<SnapshotFile, u64>> {
         if head.name.is_empty() || head.name.contains(['/', '\\']) || head.name.starts_with('.') {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "invalid snapshot name"));
@@ -77,14 +77,7 @@ impl SnapshotReceiver {
             return Ok(Err(next));
         }
         self.partial = None;
-        let file = self.complete(partial, head.length).await?;
-        // Before Raft sees it: a snapshot that Raft has accepted and that cannot be installed stops the node.
-        if let Err(error) = file.verify(&self.env).await {
-            tracing::warn!(%error, "rejected a received snapshot; the leader will send it again");
-            self.remove(file).await?;
-            return Err(error);
-        }
-        Ok(Ok(file))
+        self.complete(partial, head.length).await.map(Ok)
     }
 
     /// Deletes a complete snapshot.

@@ -5,7 +5,7 @@ use crate::raft::{
     RebuildMark, StoredReplica,
     checkpointer::AnyCheckpointer,
     log_store::LogStore,
-    rpc_server::take_piece,
+    rpc_server::{Group as _, take_piece},
     snapshot::{PieceHead, Snapshot},
     types::{Types, Vote, encode},
 };
@@ -215,6 +215,54 @@ async fn a_damaged_snapshot_is_rejected_and_built_again() {
         sleep(Duration::from_secs(1)).await;
         assert!(disks.iter().all(|disk| disk.list("/snapshots".as_ref()).expect("listed").is_empty()), "{damage}");
     }
+}
+
+/// A follower without a network, and the request with a whole snapshot of the ten writes that it has missed.
+async fn follower_and_snapshot(network: &SimulatedNetwork, nodes: &[Node]) -> (NodeId, PieceHead, Vec<u8>) {
+    let [leader, behind, _] = roles(nodes).await;
+    network.attach(behind, None);
+    for number in 1..=10 {
+        write(nodes, number).await;
+    }
+    let leader = group(nodes, leader);
+    leader.save().await.expect("saved");
+    let Snapshot::Promised(sender) = leader.checkpointer.checkpoint().snapshot else { panic!("a promise") };
+    let (meta, file) = sender.file(leader.checkpointer.applied_id()).await.expect("a file");
+    let head = PieceHead { vote: leader.metrics().vote, meta, name: file.name(), length: file.length(), offset: 0 };
+    (behind, head, file.read(0, 1 << 20).expect("all of it"))
+}
+
+fn piece(head: &PieceHead, content: &[u8]) -> bytes::Bytes {
+    let head = encode(head).expect("a head");
+    [&(head.len() as u32).to_le_bytes()[..], &head, content].concat().into()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_that_is_damaged_just_before_raft_accepts_it_is_installed() {
+    let (network, disks, nodes) = three(27, 1000).await;
+    let (behind, head, content) = follower_and_snapshot(&network, &nodes).await;
+    let follower = group(&nodes, behind);
+    let append = follower.append_gate().clone().read_owned().await;
+    let damage = async {
+        sleep(Duration::from_secs(1)).await;
+        let path = std::path::Path::new("/snapshots").join(&head.name);
+        disks[behind.0 as usize - 1].open(&path, false).expect("it exists").set_length(20).expect("truncated");
+        drop(append);
+    };
+    let (taken, ()) = tokio::join!(take_piece(follower, piece(&head, &content)), damage);
+    taken.expect("installed");
+    assert_eq!(follower.checkpointer.applied_id(), head.meta.last_log_id);
+    assert!(follower.machine().0.lock().len() >= 10);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_that_raft_refuses_blocks_no_checkpoint() {
+    let (network, _disks, nodes) = three(28, 1000).await;
+    let (behind, head, content) = follower_and_snapshot(&network, &nodes).await;
+    let (follower, outdated) = (group(&nodes, behind), PieceHead { vote: Vote::new_committed(0, 0), ..head });
+    take_piece(follower, piece(&outdated, &content)).await.expect("answered");
+    assert!(follower.checkpointer.applied_id() < outdated.meta.last_log_id);
+    tokio::time::timeout(Duration::from_secs(10), follower.save()).await.expect("not blocked").expect("saved");
 }
 
 #[tokio::test(start_paused = true)]
