@@ -97,10 +97,12 @@ fn check_return(
         }
     }
     for settlement in settled.values().filter(|settlement| settlement.tally.journaled > 0) {
-        for (key, rank) in &settlement.mine {
-            if !conflicts.contains(&(key.clone(), *rank)) {
-                findings.report(format!("{key:?}: {rank:?} lost, or made others lose, and is not in the journal"));
-            }
+        let is_logged = |write: &(Key, Rank)| conflicts.contains(write);
+        let was_replicated = |(key, rank): &(Key, Rank)| {
+            evidence.reference.leading_to(key, held_by_others(evidence, key, *by)).contains(rank)
+        };
+        for (key, rank) in missing_conflicts(settlement, is_logged, was_replicated) {
+            findings.report(format!("{key:?}: {rank:?} lost, or made others lose, and is not in the journal"));
         }
     }
     let Tally { already_applied, merged, fast_forwarded, journaled } = *reported;
@@ -110,6 +112,20 @@ fn check_return(
     findings.coverage.add("orphans that went on", fast_forwarded);
     findings.coverage.add("orphans in the journal", journaled);
     findings.coverage.add("sessions changed beyond a cut", cut.len() as u64);
+}
+
+/// The writes of a settlement with a conflict that the conflict log lacks. Transactions link keys into one settlement, and a key that
+/// the successor already had in that version loses nothing if another one conflicts.
+fn missing_conflicts(
+    settlement: &Settlement,
+    is_logged: impl Fn(&(Key, Rank)) -> bool,
+    was_replicated: impl Fn(&(Key, Rank)) -> bool,
+) -> Vec<&(Key, Rank)> {
+    let mut missing = Vec::from_iter(settlement.mine.iter().filter(|write| !is_logged(write)));
+    if missing.len() as u64 <= settlement.tally.already_applied {
+        missing.retain(|write| !was_replicated(write));
+    }
+    missing
 }
 
 /// The places of a session that others than `by` have written, or that it has settled for any home.
@@ -164,5 +180,30 @@ fn add(sum: Tally, more: Tally) -> Tally {
         merged: sum.merged + more.merged,
         fast_forwarded: sum.fast_forwarded + more.fast_forwarded,
         journaled: sum.journaled + more.journaled,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sojourn_core::{Incarnation, NamespaceId, Version};
+
+    /// How many of the writes `a` and `b` are reported, if one of them conflicts and so many were counted as already applied.
+    fn reported(already_applied: u64, logged: &str, replicated: &str) -> usize {
+        let rank = (Incarnation { stamp: 1, region: RegionId(0) }, Version::default());
+        let mine = [b"a", b"b"].map(|id| (Key::new(NamespaceId(0), id).unwrap(), rank)).into();
+        let tally = Tally { already_applied, journaled: 2 - already_applied, ..Tally::default() };
+        let (by, at) = (RegionId(0), Duration::ZERO);
+        let settlement = Settlement { by, home: by, epoch: 1, request: (1, 1), at, mine, tally };
+        let is_in = |ids: &str, key: &Key| ids.as_bytes().contains(&key.id()[0]);
+        missing_conflicts(&settlement, |(key, _)| is_in(logged, key), |(key, _)| is_in(replicated, key)).len()
+    }
+
+    #[test]
+    fn only_a_write_that_had_replicated_and_was_counted_so_needs_no_conflict_entry() {
+        assert_eq!(reported(1, "a", "b"), 0);
+        assert_eq!(reported(1, "a", ""), 1);
+        assert_eq!(reported(0, "a", "b"), 1);
+        assert_eq!(reported(1, "", "ab"), 2);
     }
 }
