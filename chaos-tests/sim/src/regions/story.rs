@@ -50,7 +50,8 @@ fn tell(world: &World, shard: ShardId, book: &Book, is_told_of: &impl Fn(&str) -
                 let key = format!("{:?}", effect.key);
                 if is_told_of(&key) {
                     let told = if effect.told { ", told" } else { "" };
-                    say(format!("{key} {:?} {}{told}", effect.event, line(&effect.record)));
+                    let id = effect.key.id().escape_ascii();
+                    say(format!("{key} \"{id}\" {:?} {}{told}", effect.event, line(&effect.record)));
                 }
             }
         }

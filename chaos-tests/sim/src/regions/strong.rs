@@ -145,7 +145,9 @@ fn choose(may_set: bool, rng: &mut StdRng) -> Request {
 
 /// Sends one command, or several as a transaction. Returns whether the connection is still usable.
 async fn ask(regions: &Regions, (region, redis): (usize, &mut Redis), requests: &[(Key, Request)]) -> bool {
-    let invoked = regions.history.moment(format_args!("strong {requests:?} in region {region}"));
+    // The debug output of a key hides its id, and is the same for all ids of one slot and length.
+    let named = Vec::from_iter(requests.iter().map(|(key, request)| (String::from_utf8_lossy(key.id()), request)));
+    let invoked = regions.history.moment(format_args!("strong {named:?} in region {region}"));
     let mut numbers = Vec::new();
     {
         let mut record = regions.strong.lock();
@@ -162,7 +164,7 @@ async fn ask(regions: &Regions, (region, redis): (usize, &mut Redis), requests: 
         [(key, request)] => send(redis, key, *request).await,
         _several => transact(redis, requests).await,
     };
-    let ended = regions.history.moment(format_args!("strong {requests:?} in region {region} told {reply:?}"));
+    let ended = regions.history.moment(format_args!("strong {named:?} in region {region} told {reply:?}"));
     let replies = match reply {
         None => return false,
         Some(Reply::Array(replies)) => {

@@ -36,7 +36,10 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
             (Ok(true), None) => findings.coverage.count("strong: keys linearizable"),
             (Ok(true), Some(exemption)) => findings.coverage.exempt(exemption),
             (Ok(false), _) => findings.coverage.exempt(exemptions::ABANDONED_SEARCH),
-            (Err(stuck), _) => findings.report(format!("no order of the calls for {key:?} gets past {stuck:?}")),
+            (Err(stuck), _) => {
+                let id = key.id().escape_ascii();
+                findings.report(format!("no order of the calls for {key:?} \"{id}\" gets past {stuck:?}"));
+            }
         }
         findings
             .coverage
