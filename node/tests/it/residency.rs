@@ -7,7 +7,14 @@ use sojourn_test_kit::{
     cluster::{Cluster, eu, na},
     said, until, until_found,
 };
-use std::{cell::RefCell, collections::BTreeSet, fs, process::Command, thread::sleep, time::Duration};
+use std::{
+    cell::RefCell,
+    collections::BTreeSet,
+    fs,
+    process::Command,
+    thread::{scope, sleep},
+    time::Duration,
+};
 
 /// The Redis ports of the regions. One node each is enough here: the simulation erases regions of three.
 const NA: u16 = na(0);
@@ -110,6 +117,40 @@ fn a_tombstone_does_not_hide_a_session_that_an_isolated_area_has_created() {
         let read = |command| cluster.answer_at(port, command);
         let replies = ["GET {id}saved", "GET {id}scripted", "EXISTS {id}deleted {id}deleted-early"].map(read);
         assert_eq!(replies, ["third", "second!", ":0"]);
+    }
+}
+
+#[test]
+#[ignore = "an isolation, then races over a slow link: run by .ci/full"]
+fn a_delete_that_races_a_creation_replies_whether_it_has_ended_the_session() {
+    const DELAY: Duration = Duration::from_millis(100);
+    let cluster = &pinned_cluster();
+    cluster.dev(&["wan", "set", "eu-apac", "--delay", &format!("{}ms", DELAY.as_millis())]).done();
+    isolate_na(cluster);
+    for port in [EU, APAC] {
+        assert_eq!(cluster.served_at(port, "DEL {race}unknown"), ":0");
+    }
+    // The deletes begin at every stage of the creation: its lookup, its reservation and its commit.
+    let race = |step: u32| {
+        let id = format!("{{race}}{step}");
+        // Now eu has to recall apac's absence lease, which takes a second round trip.
+        assert_eq!(cluster.served_at(APAC, &format!("EXISTS {id}")), ":0");
+        scope(|scope| {
+            let created = scope.spawn(|| cluster.redis_at(EU, &format!("SET {id} value NX")));
+            sleep(DELAY * step / 2);
+            let deleted = cluster.redis_at(APAC, &format!("DEL {id}"));
+            (id.clone(), created.join().unwrap(), deleted)
+        })
+    };
+    let races = Vec::from_iter((0..12).map(race));
+
+    // Long enough for a tombstone to reach eu.
+    sleep(DELAY * 10);
+    let answered = races.iter().filter(|(_, created, deleted)| created == "+OK" && deleted.starts_with(':'));
+    assert!(answered.clone().count() > races.len() / 2, "{races:?}");
+    for (id, _, deleted) in answered {
+        let exists = cluster.served_at(EU, &format!("EXISTS {id}"));
+        assert_ne!(exists, *deleted, "EXISTS and DEL of {id} in {races:?}");
     }
 }
 

@@ -194,12 +194,8 @@ impl<'a> Writes<'a> {
 
     async fn bury(&mut self, view: &LeaderView<'_>, key: Key, region: RegionId) -> Result<(), WriteError> {
         let bury = [Command::new(key.clone(), self.commands[self.next].rules, Op::Bury)];
-        // Other areas never learn of a session here, so no reservation could order the two.
-        let buried = match view.policy(&key).is_partial && region == view.here() {
-            true => self.held.write(&view.region, WriteBatch::new(&bury)).await?,
-            false => self.write_at(view, region, &bury).await?,
-        };
-        let region = match buried[..] {
+        // It reserves the key like a creation. Otherwise it would end a session that a reachable region is creating, unreported.
+        let region = match self.write_at(view, region, &bury).await?[..] {
             [Outcome::Done] => region,
             [Outcome::Refused(Refusal::Elsewhere { home })] => {
                 self.router.wait_for_arrival(self.held, home, &key, self.deadline).await?
