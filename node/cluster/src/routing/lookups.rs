@@ -17,7 +17,7 @@ use sojourn_core::{
     Answer, Command, Key, Projection, RegionId, Token,
     key_leases::Intent,
     policy::{Consistency, Reads},
-    request_routing::{Findings, Location, ShardView, WriteStep, plan_write},
+    request_routing::{Findings, Location, ShardView, WriteStep, plan_write, serves_minted_id},
 };
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::timeout;
@@ -188,12 +188,12 @@ impl SessionRouter {
     }
 
     /// Whether an id may count as missing although a region that may have it cannot be asked. Otherwise no new visitor could get a
-    /// session anywhere for as long. Not if the id was minted in that area, or the namespace prefers errors.
+    /// session anywhere for as long. Not if the id was minted for a region that it serves, or the namespace prefers errors.
     pub(super) fn may_miss(&self, key: &Key, region: RegionId) -> bool {
         let agreed = self.agreed.machine().now();
         let policy = agreed.namespaces.get(&key.namespace()).map(|namespace| &namespace.policy);
         let is_there =
-            |home| self.world.borrow().as_ref().is_some_and(|world| world.residency.is_same_area(home, region));
+            |home| self.world.borrow().as_ref().is_some_and(|world| serves_minted_id(world, region, home, key));
         policy.is_some_and(|policy| policy.reads != Reads::Home) && !self.minted_in(key).is_some_and(is_there)
     }
 }

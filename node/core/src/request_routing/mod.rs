@@ -96,6 +96,13 @@ pub fn primary(world: Option<&ControlState>, home: RegionId, key: &Key, plants: 
     world.acting(home, key.slot()).filter(|_| is_open).map(|acting| acting.region).filter(may_hold)
 }
 
+/// Whether `region` may have created the session of an id that was minted for `home`, or shares an area with its creator. A
+/// successor creates such sessions while `home` is failed over, also from another area unless the namespace is pinned.
+pub fn serves_minted_id(world: &ControlState, region: RegionId, home: RegionId, key: &Key) -> bool {
+    world.residency.is_same_area(home, region)
+        || primary(Some(world), home, key, PlantedBugs::default()) == Some(region)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -122,6 +129,19 @@ mod tests {
         gather(&mut world, NA, [EU, APAC]);
         hand_to(&mut world, NA, APAC);
         assert_eq!(route(&state, Some(&world), &key, misleading), OrderedBy::Away(APAC));
+    }
+
+    #[test]
+    fn a_successor_in_another_area_serves_minted_ids_unless_they_are_pinned() {
+        let (mut world, key) = (world(3), Key::new(NamespaceId(0), b"s").expect("an id"));
+        let serving = |world: &ControlState| [NA, EU, APAC].map(|region| serves_minted_id(world, region, NA, &key));
+        assert_eq!(serving(&world), [true, false, false]);
+        done(&mut world, give_up(NA));
+        gather(&mut world, NA, [EU, APAC]);
+        hand_to(&mut world, NA, APAC);
+        assert_eq!(serving(&world), [true, false, true]);
+        world.residency.staying.insert(key.namespace());
+        assert_eq!(serving(&world), [true, false, false]);
     }
 
     #[test]
