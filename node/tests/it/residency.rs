@@ -154,6 +154,22 @@ fn a_delete_that_races_a_creation_replies_whether_it_has_ended_the_session() {
     }
 }
 
+#[test]
+#[ignore = "a cluster with three areas: run by .ci/full"]
+fn a_logout_that_reads_nothing_is_not_refused_in_another_area() {
+    let cluster = pinned_cluster();
+    cluster.done(&["namespace", "set", "default", "--out-of-area", "refuse"]);
+    assert_eq!(cluster.answer_at(EU, "SET kept value"), "+OK");
+    for command in ["GET kept", "GETDEL kept", "EXPIRE kept 100"] {
+        until_found(command, || cluster.answer_at(NA, command), |it| it.ends_with("send the request to region eu"));
+    }
+    for logout in ["DEL ended", "UNLINK ended", "EXPIRE ended 0", "PEXPIREAT ended 1"] {
+        assert_eq!(cluster.answer_at(EU, "SET ended value"), "+OK");
+        cluster.change_at(NA, logout, ":1", ":0");
+        assert_eq!(cluster.answer_at(EU, "EXISTS ended"), ":0", "{logout}");
+    }
+}
+
 /// Three areas, whose regions keep serving in isolation.
 fn pinned_cluster() -> Cluster {
     let cluster = crate::spec_with_defaults("na,eu,apac", 1).flags(&["--wan-delay", "10ms"]).dev();

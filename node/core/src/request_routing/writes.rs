@@ -190,7 +190,8 @@ fn check_residency(
     let (key, here, mut has_contents) = (&command.key, view.here(), false);
     command.op.each_step(key, &mut |_, op| {
         homes.extend(source_home(op));
-        has_contents |= *op != Op::Destroy && op.destination().is_none();
+        let only_ends = op.logs_out(view.now()) && *op != Op::GetDelete;
+        has_contents |= !only_ends && op.destination().is_none();
     });
     if !homes.into_iter().all(|home| view.may_hold(region, key, home)) {
         return Err(WriteStep::Refuse(Refusal::Stays));
