@@ -231,7 +231,7 @@ spec:
               sojourn/region: na
       containers:
         - name: sojourn
-          image: "sojourn:0.6.0"
+          image: "sojourn:0.7.0"
           imagePullPolicy: IfNotPresent
           args: [serve, --node-data-dir, /var/lib/sojourn, --config, /etc/sojourn/configuration/$(POD_NAME).toml]
           env:

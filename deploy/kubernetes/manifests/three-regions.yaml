@@ -542,7 +542,7 @@ spec:
               sojourn/region: na
       containers:
         - name: sojourn
-          image: "sojourn:0.6.0"
+          image: "sojourn:0.7.0"
           imagePullPolicy: IfNotPresent
           args: [serve, --node-data-dir, /var/lib/sojourn, --config, /etc/sojourn/configuration/$(POD_NAME).toml]
           env:
@@ -690,7 +690,7 @@ spec:
               sojourn/region: eu
       containers:
         - name: sojourn
-          image: "sojourn:0.6.0"
+          image: "sojourn:0.7.0"
           imagePullPolicy: IfNotPresent
           args: [serve, --node-data-dir, /var/lib/sojourn, --config, /etc/sojourn/configuration/$(POD_NAME).toml]
           env:
@@ -838,7 +838,7 @@ spec:
               sojourn/region: apac
       containers:
         - name: sojourn
-          image: "sojourn:0.6.0"
+          image: "sojourn:0.7.0"
           imagePullPolicy: IfNotPresent
           args: [serve, --node-data-dir, /var/lib/sojourn, --config, /etc/sojourn/configuration/$(POD_NAME).toml]
           env:
