@@ -29,7 +29,7 @@ pub use written_format::WrittenFormat;
 use std::ops::{Deref, DerefMut};
 
 /// The version of the formats defined in this module.
-pub const FORMAT_VERSION: u8 = 14;
+pub const FORMAT_VERSION: u8 = 15;
 
 /// The oldest version that is still read: that of the first release.
 pub const FORMAT_VERSION_MIN: u8 = 3;

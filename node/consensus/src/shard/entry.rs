@@ -193,7 +193,8 @@ impl Entry {
             11 => Edition::Format11,
             12 => Edition::Format12,
             13 => Edition::Format13,
-            _ => Edition::Format14,
+            14 => Edition::Format14,
+            _ => Edition::Format15,
         }
     }
 }

@@ -201,9 +201,11 @@ pub enum Edition {
     Format12,
     /// Those of format 13.
     Format13,
+    /// Those of format 14.
+    Format14,
     /// Those of this build.
     #[default]
-    Format14,
+    Format15,
 }
 
 /// How long tombstones are kept if [`Bug::TombstonesByWindow`] is planted, in ms.
