@@ -157,8 +157,7 @@ signs_anew() { on "$1" curl -sf http://127.0.0.1:7402/v1/status | grep -q '"othe
 for node in na-1 eu-1 apac-1; do eventually 60 signs_anew $node; done
 [[ $(on na-1 sojourn doctor) = *'na still accepts the old'* ]] || fail "the doctor says nothing of the secret from before"
 page=deploy
-# With so few sessions, a node has caught up at once.
-typed '11. Rolling restart' | sed 's/sleep 10/sleep 1/' | types
+typed '11. Rolling restart' | types
 kill $visitors
 wait $visitors || fail "visitors noticed: $(cat "$work/visits" "$work"/express-*)"
 cat "$work/visits"
