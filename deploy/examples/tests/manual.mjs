@@ -1,0 +1,39 @@
+// Reads the setups from docs/using.md, so that the tests run what users copy.
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+
+const PAGE = readFileSync("using.md", "utf8");
+
+/** The text under a heading, up to the next heading. */
+export class Section {
+  constructor(heading) {
+    this.heading = heading;
+    this.text = PAGE.split(/^#{2,} /m).find((section) => section.startsWith(`${heading}\n`));
+    assert.ok(this.text, `docs/using.md has no section "${heading}"`);
+  }
+
+  /** The first group of each match. There must be a match. */
+  find(pattern) {
+    const found = [...this.text.matchAll(pattern)].map((match) => match[1]);
+    assert.ok(found.length > 0, `section "${this.heading}" of docs/using.md has nothing like ${pattern}`);
+    return found;
+  }
+
+  /** The fenced code blocks in a language. */
+  code(language) {
+    return this.find(new RegExp(`^\`\`\`${language}\\n([^]*?)^\`\`\``, "gm"));
+  }
+
+  /** The flags of the commands that configure the namespace. */
+  namespaceFlags() {
+    return [...this.text.matchAll(/^ {4}sojourn namespace set default (.*)/gm)].map((match) => match[1]);
+  }
+}
+
+/** Replaces the address of the development cluster, or a list of its addresses. */
+export function pointAt(url, code) {
+  const addresses = /redis:\/\/127\.0\.0\.1:7401(", "redis:[^"]*)*/;
+  assert.match(code, addresses);
+  return code.replace(addresses, url);
+}
