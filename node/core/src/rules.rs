@@ -35,6 +35,9 @@ pub struct Rules {
     pub delayed_since: Option<Stamp>,
     /// Whether its key had a session then. It does not overwrite one that has replaced that.
     pub had_session: bool,
+    /// The part of that time in which the request had not been sent yet: from the end of a process pause to its arrival. Deletes of
+    /// that time have not overtaken it.
+    pub unsent: Option<(Stamp, Stamp)>,
     /// The lifetime of sessions, and what is recorded of logins and logouts.
     pub logins: LoginRules,
 }

@@ -422,6 +422,9 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
         if self.reply.len() > REPLY_BYTES_MAX {
             return Err(End::TooMuch);
         }
+        if self.server.pauses.is_draining() && self.batch.is_empty() {
+            self.failover.note_answered();
+        }
         let Self { stream, input, batch, reply, session, server, .. } = self;
         // Who is not logged in has little to ask.
         let input_max = if session.namespace.is_some() { REQUEST_BYTES_MAX } else { 0 };

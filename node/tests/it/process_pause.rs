@@ -104,3 +104,30 @@ fn a_save_that_queued_in_a_frozen_node_does_not_undo_a_logout() {
     let values = ["gone", "kept"].map(|key| cluster.served_at(na(1), &format!("GET {key}")));
     assert_eq!(values, ["$-1", "2"]);
 }
+
+/// Each request follows the reply to the one before, on two connections of a pool.
+#[test]
+fn writes_that_are_sent_after_a_pause_and_a_delete_are_applied() {
+    let cluster = &crate::spec_with_defaults("na", 1).dev();
+    assert_eq!(cluster.served_at(na(0), "MSET cache 1 count 1 lock 1 {a}spent 1 {a}credit 100"), "+OK");
+    let [mut deleter, mut writer] = queue(cluster, na(0), ["PING"; 2]);
+    assert_eq!([deleter.reply(), writer.reply()], ["+PONG"; 2]);
+    cluster.dev(&["stop", "na-0"]).done();
+    sleep(Duration::from_secs(4));
+    cluster.dev(&["cont", "na-0"]).done();
+
+    let lock = r#"EVAL "return redis.call('exists', KEYS[1]) < 1 and redis.call('setex', KEYS[1], 120, 'me')" 1 lock"#;
+    let transfer = "MULTI\r\nDECRBY {a}credit 30\r\nINCRBY {a}spent 30\r\nEXEC";
+    let cases: [(_, _, &[&str]); 4] = [
+        ("cache", "SET cache new EX 300", &["+OK"]),
+        ("count", "INCR count", &[":1"]),
+        ("lock", lock, &["+OK"]),
+        ("{a}spent", transfer, &["+OK", "+QUEUED", "+QUEUED", "*2", ":70", ":30"]),
+    ];
+    for (key, write, replies) in cases {
+        deleter.send(&format!("DEL {key}"));
+        assert_eq!(deleter.reply(), ":1");
+        writer.send(write);
+        assert_eq!(Vec::from_iter(replies.iter().map(|_| writer.reply())), replies, "{write}");
+    }
+}

@@ -25,6 +25,7 @@ wire_struct!(Rules {
     @14 delayed_since,
     @14 had_session,
     @14 logins,
+    @15 unsent,
 });
 wire_struct!(
     LoginRules { lifetime_ms, protects_logouts, reads_users, records_logins },

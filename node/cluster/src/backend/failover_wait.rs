@@ -4,7 +4,7 @@
 use super::pauses::{Pauses, SETTLE};
 use parking_lot::Mutex;
 use sojourn_core::{Key, Token, lease::Connectivity, request_routing::retry::Sharing, timing::HICCUP};
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, ops::Range, sync::Arc, time::Duration};
 use tokio::{task::futures::TaskLocalFuture, time::Instant};
 
 /// For how long a connection counts as shared, and for how long its requests fail at once after one was given up.
@@ -45,6 +45,8 @@ struct History {
     last_delete: Option<Instant>,
     /// The keys that reads have not found after a pause. They count as `deleted` once the client has the replies.
     missed: BTreeSet<Key>,
+    /// The sessions that were found by reads which may have queued during a pause. A save of one dates from its read.
+    found: BTreeSet<Key>,
     /// The sessions that the delayed requests concern, unless the client was told that they are gone.
     awaited: BTreeSet<Key>,
     /// Whether all requests have been answered since.
@@ -60,6 +62,22 @@ impl History {
     fn paused_since(&self) -> Option<Instant> {
         let pause = self.pauses.as_ref()?.last_long()?;
         self.busy_since.is_none_or(|since| since < pause.end + SETTLE).then_some(pause.start)
+    }
+
+    /// From the end of the last long pause to the arrival of the present requests, unless they may have queued during it.
+    fn idle_after_pause(&self) -> Option<Range<Instant>> {
+        let (pauses, arrived) = (self.pauses.as_ref()?, self.busy_since?);
+        pauses.last_long().filter(|pause| pauses.was_drained_at(pause, arrived)).map(|pause| pause.end..arrived)
+    }
+
+    /// Since when an outage or admission control may have delayed a save of `key` that starts now.
+    fn waiting_since(&self, key: &Key, connectivity: Connectivity) -> Option<Instant> {
+        let behind_wait = self.delayed_since().filter(|_| !self.has_been_idle || self.awaited.contains(key));
+        let may_be_delayed = |at: &Instant| {
+            connectivity.is_cut_off() || connectivity == Connectivity::Recovering && at.elapsed() >= HICCUP
+        };
+        let by_outage = behind_wait.or(self.oldest_request.filter(may_be_delayed));
+        by_outage.into_iter().chain(self.held_since).min()
     }
 }
 
@@ -189,6 +207,9 @@ impl FailoverWait {
         if history.delayed_since().is_none() {
             history.awaited.clear();
         }
+        if !history.found.is_empty() && history.paused_since().is_none() {
+            history.found.clear();
+        }
     }
 
     /// Notes that a request for these sessions is waiting for an outage to end.
@@ -210,8 +231,32 @@ impl FailoverWait {
     /// As [`Self::note_missing`], while the connection [follows a pause](Self::follows_pause).
     pub(crate) fn note_missing_after_pause(&self, key: Key) {
         let mut history = self.0.lock();
+        history.found.remove(&key);
         if history.missed.len() + history.deleted.len() < KEYS_MAX {
             history.missed.insert(key);
+        }
+    }
+
+    /// Whether the present requests may have queued during the pause that they follow.
+    pub(crate) fn may_have_queued(&self) -> bool {
+        self.0.lock().idle_after_pause().is_none()
+    }
+
+    /// Notes that such a request has read a session.
+    pub(crate) fn note_found_after_pause(&self, key: Key) {
+        let mut history = self.0.lock();
+        if history.found.len() < KEYS_MAX {
+            history.found.insert(key);
+        }
+    }
+
+    /// Notes that all requests have their replies, while the node [is draining](Pauses::is_draining).
+    pub fn note_answered(&self) {
+        let history = self.0.lock();
+        if let Some(pauses) = &history.pauses
+            && pauses.last_long().is_some_and(|pause| history.last_delete >= Some(pause.end))
+        {
+            pauses.note_drained();
         }
     }
 
@@ -219,12 +264,15 @@ impl FailoverWait {
     /// other connections.
     pub(crate) fn delay(&self, key: &Key, connectivity: Connectivity) -> Option<Duration> {
         let history = self.0.lock();
-        let behind_wait = history.delayed_since().filter(|_| !history.has_been_idle || history.awaited.contains(key));
-        let may_be_delayed = |at: &Instant| {
-            connectivity.is_cut_off() || connectivity == Connectivity::Recovering && at.elapsed() >= HICCUP
-        };
-        let by_outage = behind_wait.or(history.oldest_request.filter(may_be_delayed));
-        [by_outage, history.held_since, history.paused_since()].into_iter().flatten().min().map(|since| since.elapsed())
+        let since = history.waiting_since(key, connectivity).into_iter().chain(history.paused_since()).min();
+        since.map(|since| since.elapsed())
+    }
+
+    /// The part of that delay in which the save had not been sent, so that its client may know of a delete.
+    pub(crate) fn unsent(&self, key: &Key, connectivity: Connectivity) -> Option<Range<Instant>> {
+        let history = self.0.lock();
+        let idle = history.idle_after_pause().filter(|_| !history.found.contains(key))?;
+        Some(idle.start..history.waiting_since(key, connectivity).map_or(idle.end, |since| since.min(idle.end)))
     }
 
     /// Whether a delayed request has concerned a session under `key`, and its client has had no chance to see another one there.
@@ -308,6 +356,28 @@ mod tests {
         assert!(connection.follows_pause());
         connection.note_oldest_request(first_fresh);
         assert!(!connection.follows_pause());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_save_that_cannot_have_queued_may_follow_a_delete() {
+        let (pauses, queued) = resumed().await;
+        let [key, other] = [b"a", b"b"].map(|id| Key::new(NamespaceId(0), id).expect("a key"));
+        let was_sent_later = |connection: &FailoverWait, key| connection.unsent(key, Connectivity::Connected).is_some();
+        queued.note_found_after_pause(other.clone());
+
+        let deleter = FailoverWait::new(pauses);
+        sleep(Duration::from_millis(5)).await;
+        deleter.note_answered();
+        read(&queued, true);
+        assert!(!was_sent_later(&queued, &key), "a reply from memory does not show that other sockets were read");
+
+        deleter.note_deleted(&key);
+        sleep(Duration::from_millis(5)).await;
+        deleter.note_answered();
+        assert!(!was_sent_later(&queued, &key), "it was read before that reply");
+        read(&queued, true);
+        assert!(was_sent_later(&queued, &key));
+        assert!(!was_sent_later(&queued, &other), "its page has read the session during the pause");
     }
 
     #[tokio::test(start_paused = true)]

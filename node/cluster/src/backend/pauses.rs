@@ -38,11 +38,19 @@ pub struct Pauses {
     settled_ms: AtomicU64,
     /// The looks before and after the last long pause. Equal if there was none.
     long_ms: Range<AtomicU64>,
+    /// By when the node had read the requests that were in its sockets after that pause; `u64::MAX` until then.
+    drained_ms: AtomicU64,
 }
 
 impl Default for Pauses {
     fn default() -> Self {
-        Self { origin: Instant::now(), looked_ms: u64::MAX.into(), settled_ms: 0.into(), long_ms: 0.into()..0.into() }
+        Self {
+            origin: Instant::now(),
+            looked_ms: u64::MAX.into(),
+            settled_ms: 0.into(),
+            long_ms: 0.into()..0.into(),
+            drained_ms: 0.into(),
+        }
     }
 }
 
@@ -68,13 +76,31 @@ impl Pauses {
         self.last_long_at(self.now_ms()).map(|pause| at(pause.start)..at(pause.end))
     }
 
+    /// Whether requests that have queued during the last long pause may still be unread.
+    pub fn is_draining(&self) -> bool {
+        self.drained_ms.load(Relaxed) == u64::MAX
+    }
+
+    /// Notes that the node has logged a write since that pause. Its sockets have had their turn by then.
+    pub(crate) fn note_drained(&self) {
+        self.drained_ms.fetch_min(self.now_ms(), Relaxed);
+    }
+
+    /// Whether a request that was read at this time cannot have queued during `pause`, the last long one.
+    pub(crate) fn was_drained_at(&self, pause: &Range<Instant>, read: Instant) -> bool {
+        read >= pause.end && millis(read - self.origin) >= self.drained_ms.load(Relaxed)
+    }
+
     fn look_at(&self, now_ms: u64) {
         let looked_ms = self.looked_ms.load(Relaxed);
         let gap_ms = now_ms.saturating_sub(looked_ms);
         if gap_ms >= PAUSE_MS_MIN {
             self.settled_ms.store(now_ms + millis(SETTLE), Relaxed);
+        } else {
+            self.drained_ms.fetch_min(now_ms, Relaxed);
         }
         if gap_ms >= LONG_PAUSE_MS_MIN {
+            self.drained_ms.store(u64::MAX, Relaxed);
             self.long_ms.start.store(looked_ms, Relaxed);
             self.long_ms.end.store(now_ms, Relaxed);
         }

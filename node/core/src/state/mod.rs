@@ -337,8 +337,7 @@ impl State {
             .map(Vec::from_iter);
         let named = is_tracked.then(|| several.as_deref().unwrap_or(std::slice::from_ref(&key)));
         let (first, has_steps) = (context.effects.len(), matches!(op, Op::Exec { .. } | Op::Prepared { .. }));
-        let checked =
-            context.state.check_not_replaced(&rules, &key, &op).and_then(|()| context.check_readable(&key, &op));
+        let checked = context.check_not_late(&key, &op).and_then(|()| context.check_readable(&key, &op));
         let outcome = checked.and_then(|()| context.run(&key, op));
         let outcome = outcome.unwrap_or_else(Outcome::Refused);
         if is_tracked && has_steps {

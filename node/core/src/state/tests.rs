@@ -1,6 +1,7 @@
 //! Invariants of `apply`, tested with tables and random histories.
 
 mod answers;
+mod delayed_writes;
 mod digests;
 mod edits;
 mod engine;

@@ -13,9 +13,13 @@ use sojourn_consensus::shard::WriteBatch;
 use sojourn_core::{Answer, Command, Condition, Key, Op, Record, Stamp, lease::RECONNECT_WAIT_MS, timing::HICCUP};
 use sojourn_storage::env::millis;
 use std::sync::Arc;
+use tokio::time::Instant;
 
 /// The format since which the primary decides that.
 const DELAYED_SINCE: u8 = 14;
+
+/// The format since which it spares a save that was sent after the delete.
+const UNSENT_SINCE: u8 = 15;
 
 impl ShardRouter {
     /// Marks the saves among a client's commands, if its connection is delayed.
@@ -59,9 +63,15 @@ impl ShardRouter {
         early: Report<'_, Answer>,
     ) -> Results<Answer> {
         let keys = Vec::from_iter(reads.iter().map(|read| read.query.key().cloned()));
+        let may_have_queued = connection.may_have_queued();
         let answers = self.read_reporting(reads, is_atomic, early).await;
-        let misses = keys.into_iter().zip(&answers).filter(|(_, answer)| matches!(answer, Ok(Answer::Record(None))));
-        misses.filter_map(|(key, _)| key).for_each(|key| connection.note_missing_after_pause(key));
+        for (key, answer) in keys.into_iter().zip(&answers) {
+            match (key, answer) {
+                (Some(key), Ok(Answer::Record(None))) => connection.note_missing_after_pause(key),
+                (Some(key), Ok(_)) if may_have_queued => connection.note_found_after_pause(key),
+                _ => {}
+            }
+        }
         answers
     }
 
@@ -91,6 +101,9 @@ impl ShardRouter {
             deleted.into_iter().for_each(|key| connection.note_deleted(key));
             let since = connection.delay(&command.key, connectivity).map(|delay| now.saturating_sub(millis(delay)));
             let Some(since) = since.filter(|_| !starts_anew) else { continue };
+            if self.host.written().now() >= UNSENT_SINCE && command.rules.delayed_since.is_none() {
+                command.rules.unsent = self.unsent(connection, command);
+            }
             if self.host.written().now() >= DELAYED_SINCE {
                 let (key, since) = (&command.key, *command.rules.delayed_since.get_or_insert(since));
                 // A client that reads before it saves may have seen the new session.
@@ -101,6 +114,15 @@ impl ShardRouter {
                 command.rules.refuse_after_destroy |= self.only_saves_sessions(command, since);
             }
         }
+    }
+
+    /// See [`Rules::unsent`](sojourn_core::Rules::unsent). A transaction is as old as the oldest read of its keys.
+    fn unsent(&self, connection: &FailoverWait, command: &Command) -> Option<(Stamp, Stamp)> {
+        let (connectivity, now) = (self.host.connectivity(), self.host.now_ms());
+        let stamp = |at: Instant| now.saturating_sub(millis(at.elapsed()));
+        let spans = command.keys().into_iter().map(|key| connection.unsent(key, connectivity));
+        let shortest = spans.min_by_key(|span| span.as_ref().map(|span| span.end))??;
+        Some((stamp(shortest.start), stamp(shortest.end)))
     }
 
     /// Whether a command deletes nothing, and all its keys were sessions at `since`, as far as the local replica shows.
