@@ -559,6 +559,8 @@ operations! {
         /// Whether yet another region has unreconciled writes for the home region. Its writes cannot be based on these, so
         /// these get the primary's epoch, which makes the others conflict with them.
         is_contested: bool,
+        /// Whether the namespace has `ack = geo`, so that no client was told of a write that the primary lacks.
+        is_unacknowledged: bool,
         /// The transactions that link the orphans, which are then applied together or not at all.
         transactions: Vec<crate::state::Transaction>,
         /// The results of the requests that wrote them.

@@ -202,6 +202,14 @@ impl Record {
     /// The idle deadline of the tombstone that a rename leaves. The stored form of a record has no room for a flag.
     pub(crate) const RENAMED: Stamp = 0;
 
+    /// That of a collection whose last member was removed. As a number it also passes through regions that write an earlier format.
+    pub(crate) const EMPTIED: Stamp = 1;
+
+    /// Whether it is the tombstone of a collection whose last member was removed, and that nobody has deleted.
+    pub fn is_emptied(&self) -> bool {
+        matches!(self.life.get(), Life::Dead { expired: false, .. }) && self.idle_deadline == Self::EMPTIED
+    }
+
     /// Whether its timeout is as short as that of a lock.
     pub fn is_brief(&self) -> bool {
         (1..=crate::policy::EXACT_LIFETIME_MS_MAX).contains(&self.idle_timeout_ms)

@@ -90,7 +90,7 @@ wire_enum!(Op {
     40 => Assume { home, epoch },
     41 => CaughtUp { home, epoch },
     42 => Adopt { mode_version },
-    43 => Settle { by, home, epoch, how, orphans, @12 is_contested, @14 transactions, @14 receipts },
+    43 => Settle { by, home, epoch, how, orphans, @12 is_contested, @14 transactions, @14 receipts, @15 is_unacknowledged },
     @14 96 => ForgetTransactions { slots, before },
     44 => Release { to, @11 leaves_area },
     45 => Swept { known },

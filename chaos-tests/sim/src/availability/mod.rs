@@ -3,6 +3,8 @@
 //! `scenario` draws a run from its seed, `cluster` starts the nodes, `faults` injects the fault, and `workload` sends requests over a
 //! `connection`. `contract` judges every reply, and `status` what operators are shown. Any finding fails the run.
 
+#[cfg(test)]
+mod application_keys;
 mod changes;
 mod cluster;
 mod connection;

@@ -6,7 +6,7 @@
 //! same requests. Each group of writes has its own request, identified by their sessions and versions, so it is counted once.
 
 use super::{driver::Driver, unsettled_pages::group_page};
-use crate::{control::undone::Undone, routing::write_groups::settle_command};
+use crate::control::undone::Undone;
 use sojourn_core::{
     Bug, Command, Op, Outcome, RegionId, ShardId,
     change_stream::Span,
@@ -79,6 +79,7 @@ impl Driver {
         residency: &Residency,
         orphans: &mut Tally,
     ) -> Result<(), Undone> {
+        let router = self.host.router.get().ok_or(Undone::NotYet(self.host.here()))?;
         let (mut span, mut linked) = (Span::all_after(None), BTreeSet::new());
         loop {
             let (mut groups, until) =
@@ -86,7 +87,7 @@ impl Driver {
             groups.retain(|group| {
                 group.transactions.is_empty() || linked.insert(group.records.first().map(|(key, _)| key.clone()))
             });
-            let command = |group| settle_command((self.host.here(), acting), (home, residency), how, group);
+            let command = |group| router.settle_command(acting, (home, residency), how, group);
             let mut left = Vec::from_iter(groups.into_iter().filter_map(command));
             for _attempt in 0..ATTEMPTS_MAX {
                 if !left.is_empty() {

@@ -3,10 +3,7 @@
 //! The successor lacks this region's last writes. A user who read its copy and saved that would lose them for good. The failover
 //! controller reconciles all keys, but requests cannot wait for that. Both send a write under the same request id, so it counts once.
 
-use super::{
-    SessionRouter, not_proposed,
-    write_groups::{Unreplicated, settle_command},
-};
+use super::{SessionRouter, not_proposed, write_groups::Unreplicated};
 use crate::shards::Shard;
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{
@@ -16,10 +13,11 @@ use sojourn_core::{
     policy::TOMBSTONE_MS_MIN,
     tombstones::Return,
 };
+use std::collections::BTreeSet;
 
 impl SessionRouter {
-    /// Returns once the primaries of these keys have all that this region wrote to them. Call it after choosing the primary, so
-    /// that it sees the same cluster metadata or later one. `held` need not lead.
+    /// Returns once the primaries of these keys have all that this region wrote to them, or after reading them. Call it after choosing
+    /// the primary, so that it sees the same cluster metadata or later one. `held` need not lead.
     ///
     /// # Errors
     /// A key has a write that cannot be reconciled yet.
@@ -48,15 +46,15 @@ impl SessionRouter {
         let mut commands = Vec::new();
         for key in keys {
             let unreplicated = self.unreplicated(held, home, key);
-            let writes = unreplicated.writes_of(key).await?;
+            let writes = unreplicated.writes_before(key).await?;
             if !writes.is_empty() {
                 let to = primary.ok_or(not_yet)?;
-                let command = |group| settle_command((self.here, to), (home, &world.residency), Return::Merge, group);
+                let command = |group| self.settle_command(to, (home, &world.residency), Return::Merge, group);
                 commands.extend(unreplicated.groups(writes, to).await?.into_iter().filter_map(command));
             }
         }
-        commands.dedup_by_key(|command| command.request);
-        commands.retain(|command| !held.reconciled.lock().contains(&command.request));
+        let mut listed = BTreeSet::new();
+        commands.retain(|command| listed.insert(command.request) && !held.reconciled.lock().contains(&command.request));
         let Some(primary) = primary.filter(|_| !commands.is_empty()) else { return Ok(()) };
         if !has_promised || !self.may_merge(world, home) {
             return Err(not_yet);

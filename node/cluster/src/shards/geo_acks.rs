@@ -327,6 +327,7 @@ mod tests {
             home: EU,
             epoch: 2,
             is_contested: false,
+            is_unacknowledged: false,
             how: Return::Merge,
             orphans: Vec::new(),
             transactions: Vec::new(),

@@ -60,7 +60,7 @@ impl WriteGroup {
     }
 
     /// The operation with which the primary of `home` reconciles these writes of region `by`.
-    pub fn settle_op(self, by: RegionId, home: &Region, how: Return) -> Op {
+    pub fn settle_op(self, by: RegionId, home: &Region, how: Return, is_unacknowledged: bool) -> Op {
         let Self { records, transactions, receipts } = self;
         let is_contested =
             home.lost_successors.keys().chain([&home.id]).any(|other| *other != by && home.is_unsettled(*other));
@@ -76,6 +76,6 @@ impl WriteGroup {
             written_under.saturating_add(1).min(epoch)
         };
         let orphans = records.into_iter().map(|(key, mine)| Orphaned { key, mine, base: None }).collect();
-        Op::Settle { by, home, epoch: since, how, orphans, is_contested, transactions, receipts }
+        Op::Settle { by, home, epoch: since, how, orphans, is_contested, is_unacknowledged, transactions, receipts }
     }
 }

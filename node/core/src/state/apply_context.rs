@@ -8,13 +8,14 @@ use super::{
     bans::{Ban, LOGIN_BAN_MS},
     dirty_records::Part,
     edits, list_place,
+    region_return::Terms,
 };
 use crate::{
     Bug,
     command::{Expiry, Op, Outcome, Refusal, Rules},
     expiry::Times,
     ids::{Key, RegionId, Stamp},
-    logins::Mark,
+    logins::{Mark, user_of},
     migration::NOTES,
     operations::Family,
     policy::TOMBSTONE_MS_MIN,
@@ -40,6 +41,16 @@ pub(super) struct Contents {
     pub kind: Kind,
     pub fields: Fields,
     pub owner: Option<Box<Owner>>,
+}
+
+/// How a session ends.
+#[derive(Clone, Copy)]
+enum Ending<'a> {
+    Expired,
+    Deleted,
+    /// It has lost its last member. Unlike a delete, that says nothing about other sessions under its id.
+    Emptied,
+    RenamedTo(&'a Key),
 }
 
 /// The number of fields listed when a session is refused for its size.
@@ -86,8 +97,19 @@ impl ApplyContext<'_> {
             Op::Promise { home, epoch, holders } => Ok(self.promise(home, epoch, &holders)),
             Op::Assume { home, epoch } => self.assume(home, epoch),
             Op::CaughtUp { home, epoch } => Ok(self.caught_up(home, epoch)),
-            Op::Settle { by: _, home, epoch, how, orphans, is_contested, transactions, receipts } => {
-                self.settle_orphans((home, epoch), (how, is_contested), (&transactions, &orphans), &receipts)
+            Op::Settle {
+                by: _,
+                home,
+                epoch,
+                how,
+                orphans,
+                is_contested,
+                is_unacknowledged,
+                transactions,
+                receipts,
+            } => {
+                let terms = Terms { home, epoch, how, is_contested, is_unacknowledged };
+                self.settle_orphans(terms, (&transactions, &orphans), &receipts)
             }
             Op::ForgetTransactions { slots, before } => {
                 self.state.transactions.retain(|it| it.stamp >= before || !slots.contains(it.slot));
@@ -177,25 +199,19 @@ impl ApplyContext<'_> {
 
     /// Ends the session under `key`.
     pub fn end(&mut self, key: &Key, expired: bool) {
-        self.leave_tombstone(key, expired, None, |ban| ban);
+        self.leave_tombstone(key, if expired { Ending::Expired } else { Ending::Deleted }, |ban| ban);
     }
 
     /// Ends a user's session whose record does not show the user.
     pub fn end_logged_out(&mut self, key: &Key) {
         let at_least = self.rules.logins.protects_logouts.then_some(Ban::Logins);
-        self.leave_tombstone(key, false, None, |ban| ban.or(at_least));
+        self.leave_tombstone(key, Ending::Deleted, |ban| ban.or(at_least));
     }
 
-    fn leave_tombstone(
-        &mut self,
-        key: &Key,
-        expired: bool,
-        renamed_to: Option<&Key>,
-        adjust_ban: impl FnOnce(Option<Ban>) -> Option<Ban>,
-    ) {
+    fn leave_tombstone(&mut self, key: &Key, ending: Ending<'_>, adjust_ban: impl FnOnce(Option<Ban>) -> Option<Ban>) {
         let Some(old) = self.state.records.get(key) else { return };
         self.replace_departed(key);
-        let rules = self.rules_of(key);
+        let (rules, expired) = (self.rules_of(key), matches!(ending, Ending::Expired));
         // The tombstone also outlives an incarnation that is ahead of the clock, so that the next incarnation is
         // still higher.
         let stands_ms = if self.state.plants.has(Bug::TombstonesByWindow) {
@@ -219,15 +235,21 @@ impl ApplyContext<'_> {
             }
             None => old.absolute_deadline.max(self.stamp.saturating_add(moved_ms)),
         };
-        let incarnation = if expired { old.incarnation } else { old.incarnation.destroyed_at(self.stamp) };
+        let destroyed = old.incarnation.destroyed_at(self.stamp);
+        let (incarnation, idle_deadline, owner) = match ending {
+            Ending::Expired => (old.incarnation, old.idle_deadline, None),
+            Ending::Emptied => (old.incarnation, Record::EMPTIED, None),
+            Ending::Deleted => (destroyed, old.idle_deadline, None),
+            Ending::RenamedTo(to) => (destroyed, Record::RENAMED, self.link_to(&old, to)),
+        };
         let ended = Record {
             incarnation,
             life: Life::Dead { at: self.stamp, collect_at, expired }.into(),
             version: self.next_version(key, old.home, old.version),
             written: self.stamp,
-            idle_deadline: if renamed_to.is_some() { Record::RENAMED } else { old.idle_deadline },
+            idle_deadline,
             absolute_deadline,
-            owner: renamed_to.and_then(|to| self.link_to(&old, to)),
+            owner,
             ..old.with_body(Body::Hot(Fields::new()))
         };
         let is_revoked = !expired && self.state.is_revoked(key, &old);
@@ -237,21 +259,23 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// Destroys the live session under `key`, and tells watchers of it as `event`.
-    pub fn end_as(&mut self, key: &Key, event: Event) {
-        self.leave_tombstone(key, false, None, |ban| ban);
+    /// Ends the live session `old`, whose last field is removed. For a user's session that is a logout.
+    pub fn end_emptied(&mut self, key: &Key, old: &Record, event: Event) {
+        let is_write = self.state.edition >= Edition::Format15 && user_of(old.owner.as_deref()).is_none();
+        self.leave_tombstone(key, if is_write { Ending::Emptied } else { Ending::Deleted }, |ban| ban);
         self.report_as(event);
     }
 
     /// Ends the live session under `key`, which gets the id `to`.
     pub fn end_renamed(&mut self, key: &Key, to: &Key) {
-        self.leave_tombstone(key, false, Some(to).filter(|_| self.state.edition >= Edition::Format13), |ban| ban);
+        let ending = if self.state.edition >= Edition::Format13 { Ending::RenamedTo(to) } else { Ending::Deleted };
+        self.leave_tombstone(key, ending, |ban| ban);
         self.report_as(Event::RenameFrom);
     }
 
     /// Destroys a hash that has lost its only field, the user. As if it had more fields, the user may log in again.
     pub fn end_without_user(&mut self, key: &Key, event: Event) {
-        self.leave_tombstone(key, false, None, |ban| ban.filter(|ban| *ban == Ban::All));
+        self.leave_tombstone(key, Ending::Deleted, |ban| ban.filter(|ban| *ban == Ban::All));
         self.report_as(event);
     }
 

@@ -118,7 +118,7 @@ impl ApplyContext<'_> {
             (Some(record), true) if record.field_count() == 1 && held.loses_user() => {
                 self.end_without_user(key, Event::Emptied(event));
             }
-            (Some(_), true) => self.end_as(key, Event::Emptied(event)),
+            (Some(record), true) => self.end_emptied(key, record, Event::Emptied(event)),
             (Some(record), false) => {
                 self.check_change(kind, held.fields()?, &fields)?;
                 let contents = Contents { kind, fields, owner: held.owner.clone().or_else(|| record.owner.clone()) };

@@ -22,6 +22,7 @@ mod departed;
 mod digests;
 mod dirty_records;
 mod edits;
+mod emptied_collections;
 mod hashes;
 mod home_listing;
 mod index;

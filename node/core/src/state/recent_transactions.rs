@@ -60,6 +60,13 @@ impl State {
         self.transactions.iter().map(|transaction| transaction.slot).collect()
     }
 
+    /// The keys that were written by those transactions from `since` on that have only read `key`.
+    pub fn written_after_reading(&self, key: &Key, since: Stamp) -> BTreeSet<Key> {
+        let readers =
+            self.transactions.iter().filter(|it| it.slot == key.slot() && it.stamp >= since && it.read.contains(key));
+        readers.flat_map(|it| &it.written).map(|(written, _)| written.clone()).collect()
+    }
+
     /// The groups that `keys` belong to by the transactions from `since` on, except those that one entry could not reconcile.
     pub fn linked_keys(&self, keys: &[&Key], since: Stamp) -> Vec<LinkedKeys> {
         let (slots, mut writers) =

@@ -34,6 +34,16 @@ pub const ORPHANS_PER_APPLY_MAX: usize = 512;
 /// One entry settles no more orphans after this many bytes of fields.
 pub const ORPHANS_BYTES_PER_APPLY_MAX: u64 = 4 << 20;
 
+/// The fields of [`Op::Settle`] that say how its orphans are judged.
+#[derive(Clone, Copy)]
+pub(super) struct Terms {
+    pub home: RegionId,
+    pub epoch: u32,
+    pub how: Return,
+    pub is_contested: bool,
+    pub is_unacknowledged: bool,
+}
+
 impl State {
     /// Why this shard cannot settle a region's writes: it does not act for the home region, or not yet. The region
     /// retries until it does.
@@ -47,8 +57,7 @@ impl State {
 impl ApplyContext<'_> {
     pub(super) fn settle_orphans(
         &mut self,
-        (home, epoch): (RegionId, u32),
-        (how, is_contested): (Return, bool),
+        Terms { home, epoch, how, is_contested, is_unacknowledged }: Terms,
         (transactions, orphans): (&[Transaction], &[Orphaned]),
         receipts: &[Receipt],
     ) -> Result<Outcome, Refusal> {
@@ -62,8 +71,10 @@ impl ApplyContext<'_> {
             if transactions.is_empty() { epoch } else { epoch.min(mine.version.epoch.saturating_add(1)) }
         };
         let loses = |orphan: &Orphaned| {
-            let settled = self.decide(orphan, how, epoch_after(&orphan.mine));
-            matches!(settled, Settled::Journaled { loser, .. } if loser == orphan.mine)
+            let epoch = epoch_after(&orphan.mine);
+            self.collection_replaced_by(orphan, is_unacknowledged).is_some_and(|it| it.version.epoch >= epoch)
+                || orphan.mine.life == Life::Live
+                    && matches!(self.decide(orphan, how, epoch), Settled::Journaled { loser, .. } if loser == orphan.mine)
         };
         let is_rejected = !transactions.is_empty() && self.would_tear((transactions, orphans), epoch, loses);
         let mut tally = Tally::default();
@@ -74,7 +85,13 @@ impl ApplyContext<'_> {
                 self.note_renamed_logout(key, mine, current, epoch);
             }
             let mut settled = self.decide(orphan, how, epoch);
-            if is_rejected && let Some(kept) = self.reject(key, &settled, current.as_deref()) {
+            let collection = self.collection_replaced_by(orphan, is_unacknowledged);
+            let kept = match collection.filter(|it| is_rejected || it.version.epoch >= epoch) {
+                Some(collection) => Some(self.keep_collection(key, &collection, mine)),
+                None if is_rejected => self.reject(key, &settled, current.as_deref()),
+                None => None,
+            };
+            if let Some(kept) = kept {
                 let event = told_as(&kept);
                 self.place_given(key, kept.clone(), event, home);
                 (current, settled) =

@@ -4,6 +4,7 @@ mod answers;
 mod delayed_writes;
 mod digests;
 mod edits;
+mod emptied_collections;
 mod engine;
 mod followed;
 mod late_saves;

@@ -24,10 +24,10 @@ impl ApplyContext<'_> {
                 self.state.records.get(key).is_some_and(|it| it.version.epoch == rank.1.epoch && it.rank() >= *rank)
             })
         };
-        let conflicts = |orphan: &&Orphaned| match orphan.mine.life == Life::Live {
-            true => loses(orphan),
+        let conflicts = |orphan: &&Orphaned| {
+            let has_ended = orphan.mine.life != Life::Live && !orphan.mine.is_expiry();
             // Both sides have taken the same value away, or this one has logged out what the other has renamed.
-            false => !orphan.mine.is_expiry() && written_here(&orphan.key).is_some_and(|it| it.was_deleted_after(0)),
+            loses(orphan) || has_ended && written_here(&orphan.key).is_some_and(|it| it.was_deleted_after(0))
         };
         let conflicting = std::collections::BTreeSet::from_iter(orphans.iter().filter(conflicts).map(|it| &it.key));
         transactions.iter().filter(|transaction| !is_inherited(transaction)).any(|transaction| {

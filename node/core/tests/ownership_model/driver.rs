@@ -193,7 +193,7 @@ fn unreplicated_writes(view: &ControlState, shard: &Shard, home: RegionId, to: R
     groups.into_iter().chain(records.into_iter().map(WriteGroup::of)).map(move |mut group| {
         group.receipts = shard.state.receipts_for(to, &group.records, |_| true);
         group.records.iter_mut().for_each(|(key, record)| *key = view.residency.told_under(to, key, record));
-        group.settle_op(here, &view.regions[&home], view.regions[&here].returns_by())
+        group.settle_op(here, &view.regions[&home], view.regions[&here].returns_by(), false)
     })
 }
 

@@ -77,7 +77,7 @@ proptest! {
         let (mut total, mut sum) = (0, 0);
         for (request, page) in (1..).zip(orphans(&home, cut, count)) {
             total += page.len() as u64;
-            let settle = || Op::Settle { by: HOME, home: HOME, epoch: NEW, is_contested: false, how, orphans: page.clone(), transactions: Vec::new(), receipts: Vec::new() };
+            let settle = || Op::Settle { by: HOME, home: HOME, epoch: NEW, is_contested: false, is_unacknowledged: false, how, orphans: page.clone(), transactions: Vec::new(), receipts: Vec::new() };
             let first = run(&mut heir, request, settle());
             let after = records(&heir);
             prop_assert_eq!(&run(&mut heir, request, settle()), &first, "asked again");
@@ -103,7 +103,7 @@ proptest! {
         }
         // Settling everything again changes nothing, even if the answers were not remembered.
         for page in orphans(&home, cut, ORPHANS_PER_APPLY_MAX) {
-            run(&mut heir, 0, Op::Settle { by: HOME, home: HOME, epoch: NEW, is_contested: false, how, orphans: page, transactions: Vec::new(), receipts: Vec::new() });
+            run(&mut heir, 0, Op::Settle { by: HOME, home: HOME, epoch: NEW, is_contested: false, is_unacknowledged: false, how, orphans: page, transactions: Vec::new(), receipts: Vec::new() });
         }
         prop_assert_eq!(sessions(&heir), settled);
         prop_assert_eq!(conflicts(&heir).len(), journal.len());
@@ -127,6 +127,7 @@ fn the_journal_tells_both_values_and_ends_by_itself() {
         home: HOME,
         epoch,
         is_contested: false,
+        is_unacknowledged: false,
         how: Return::Merge,
         orphans: pages[0].clone(),
         transactions: Vec::new(),
@@ -167,6 +168,7 @@ fn a_page_that_is_too_large_is_settled_in_part() {
         home: HOME,
         epoch: NEW,
         is_contested: false,
+        is_unacknowledged: false,
         how: Return::Merge,
         orphans,
         transactions: Vec::new(),
@@ -186,6 +188,7 @@ fn whoever_does_not_act_settles_nothing() {
         home: HOME,
         epoch: NEW,
         is_contested: false,
+        is_unacknowledged: false,
         how: Return::Merge,
         orphans: Vec::new(),
         transactions: Vec::new(),

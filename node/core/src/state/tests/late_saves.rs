@@ -87,6 +87,7 @@ impl Shop {
             how: Return::Merge,
             orphans,
             is_contested: false,
+            is_unacknowledged: false,
         };
         assert!(matches!(self.run(minute, id, op), Outcome::Settled(_)));
     }

@@ -70,6 +70,7 @@ fn settle(epoch: u32, is_contested: bool, orphans: Vec<Orphaned>) -> Op {
         how: Return::Merge,
         orphans,
         is_contested,
+        is_unacknowledged: false,
         transactions: Vec::new(),
         receipts: Vec::new(),
     }

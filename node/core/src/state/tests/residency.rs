@@ -135,6 +135,7 @@ fn a_delete_in_another_area_ends_a_session_that_reaches_a_region_only_afterwards
         how: Return::Merge,
         orphans,
         is_contested: false,
+        is_unacknowledged: false,
         transactions: Vec::new(),
         receipts: Vec::new(),
     };
@@ -321,6 +322,7 @@ fn a_conflict_with_a_region_of_another_area_is_kept_where_it_is_settled() {
             home: NA,
             epoch: 1,
             is_contested: false,
+            is_unacknowledged: false,
             how: Return::Merge,
             orphans,
             transactions: Vec::new(),

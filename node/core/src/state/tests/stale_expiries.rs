@@ -41,6 +41,7 @@ fn heal(na: &mut State, eu: &mut State) {
             home: NA,
             epoch: 5,
             is_contested: false,
+            is_unacknowledged: false,
             how: Return::Merge,
             orphans,
             transactions: Vec::new(),

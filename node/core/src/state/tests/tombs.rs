@@ -189,6 +189,7 @@ fn what_a_region_ended_alone_was_swept_by_nobody() {
                 home: THERE,
                 epoch: 6,
                 is_contested: false,
+                is_unacknowledged: false,
                 how,
                 orphans,
                 transactions: Vec::new(),
