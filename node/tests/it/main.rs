@@ -17,6 +17,7 @@ mod cross_region;
 mod dashboard;
 mod dev;
 mod doctor;
+mod end_causes;
 mod erasure;
 mod failover_policy;
 mod failover_wait;

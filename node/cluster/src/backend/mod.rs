@@ -15,6 +15,7 @@ pub mod subscribers;
 pub mod turn;
 pub mod user_sessions;
 
+use crate::pipeline::end_cause::EndCause;
 use admit::Admission;
 use asking::{as_session, as_usage};
 use bulk::{BulkOperation, BulkOutcome};
@@ -361,6 +362,11 @@ pub trait Backend: Send + Sync + 'static {
     /// Whether a key exists, as far as this node can tell without asking another.
     fn presence(&self, _key: &Key) -> Presence {
         Presence::Unknown
+    }
+
+    /// Why the session under a key has ended, while this region has its tombstone. It asks no other region.
+    fn end_cause(&self, _key: Key) -> BoxFuture<'static, Option<EndCause>> {
+        Box::pin(std::future::ready(None))
     }
 
     /// Names who runs the programs that other regions send.

@@ -1,6 +1,11 @@
 //! The pipeline as the [`Backend`] of the protocols.
 
-use super::{Pipeline, encode::Known, reply::Reply};
+use super::{
+    Pipeline,
+    encode::Known,
+    end_cause::{self, EndCause},
+    reply::Reply,
+};
 use crate::backend::{
     Backend, Early, Hint, Read, Results, Topology, Unavailable,
     admit::Admission,
@@ -66,6 +71,11 @@ impl Backend for Pipeline {
             }
             None => Presence::Absent,
         })
+    }
+
+    fn end_cause(&self, key: Key) -> BoxFuture<'static, Option<EndCause>> {
+        let host = Arc::clone(&self.codec.store.host);
+        Box::pin(async move { end_cause::find(&host, &key).await })
     }
 
     fn set_interpreter(&self, interpreter: Weak<dyn Interpreter>) {

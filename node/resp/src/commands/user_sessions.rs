@@ -1,4 +1,4 @@
-//! Sojourn's own commands for the sessions of one user, and two for session libraries that reuse an id.
+//! Sojourn's own commands for the sessions of one user, and three for session libraries that meet an ended one.
 
 use super::expire::{self, Unit};
 use crate::{
@@ -46,6 +46,11 @@ pub const COMMANDS: &[Spec] = &[
             "key seconds",
             "Creates an empty session for a new login, also under the id of one that was ended.",
         ),
+    GENERIC.command("sojourn.ended", 2, ended).flags(READONLY | ALONE).docs(
+        "7.2.0",
+        "key",
+        "Tells why a session has ended: expired, renamed, revoked or deleted. Null if that is not known.",
+    ),
 ];
 
 fn user(call: &Call<'_>) -> Result<Box<[u8]>, Error> {
@@ -107,6 +112,14 @@ fn log_out(call: &mut Call<'_>) -> Planned {
             user_lookup::check(&*backend, namespace).await?;
         }
         replying(move |reply| reply.count(ended.count))
+    }))
+}
+
+fn ended(call: &mut Call<'_>) -> Planned {
+    let cause = call.server.backend.end_cause(call.key(1)?);
+    Ok(Plan::task(async move {
+        let cause = cause.await;
+        replying(move |reply| reply.bulk_or_null(cause.map(|cause| cause.name().as_bytes())))
     }))
 }
 
