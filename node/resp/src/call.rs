@@ -13,6 +13,7 @@ use super::{
     slow_log,
 };
 use sojourn_core::{Command, Key, Op, Outcome, Slot, admission::Priority};
+use sojourn_gateway::access::Login;
 use std::{sync::Arc, time::Instant};
 
 /// A command with everything that its handler needs.
@@ -207,7 +208,7 @@ pub fn break_transaction(session: &mut Session) {
 /// # Errors
 /// The error to send to the client.
 pub fn check(call: &mut Call<'_>) -> Result<(), Error> {
-    let spec = call.spec;
+    let (spec, is_counted) = (call.spec, std::mem::take(&mut call.session.is_counted));
     if !spec.has(flag::NO_AUTH) {
         call.namespace()?;
     }
@@ -215,15 +216,9 @@ pub fn check(call: &mut Call<'_>) -> Result<(), Error> {
         if !call.session.may_write && (spec.has(flag::WRITE) || commands::affects_others(spec)) {
             return Err(commands::no_permission(&login.name, spec));
         }
-        let priority = || crate::priority::of(call.server, call.session, spec, call.args).unwrap_or(Priority::Existing);
         // Each step was counted when it came, or with its script.
-        if !call.session.runs_steps && !call.server.gate.may_ask(login, priority) {
-            let most = login.user.requests_per_s_max;
-            return Err(format!(
-                "ERR rate limit exceeded: user {} may send {most} requests per second to this node",
-                login.name
-            )
-            .into());
+        if !is_counted && !call.session.runs_steps {
+            check_rate(call, login)?;
         }
     }
     if call.session.is_subscriber_only() && !commands::runs_subscribed(spec) {
@@ -244,6 +239,20 @@ pub fn check(call: &mut Call<'_>) -> Result<(), Error> {
         commands::check_queued_select(call)?;
     }
     Ok(())
+}
+
+fn check_rate(call: &Call<'_>, login: &Login) -> Result<(), Error> {
+    let priority = || crate::priority::of(call.server, call.session, call.spec, call.args);
+    // Refusing one of these would change what the next commands do.
+    if call.server.gate.may_ask(login, || priority().unwrap_or(Priority::Existing))
+        || matches!(call.spec.name, "select" | "multi" | "exec" | "discard")
+    {
+        return Ok(());
+    }
+    // phpredis returns `false` for `ERR`, as for a missing key. Health checks recognise a busy node by that code.
+    let code = if priority().is_some() || call.spec.name == "watch" { "RATELIMIT" } else { "ERR" };
+    let (name, most) = (&login.name, login.user.requests_per_s_max);
+    Err(format!("{code} rate limit exceeded: user {name} may send {most} requests per second to this node").into())
 }
 
 /// In cluster mode, checks that all keys are in one slot and that no other node leads its shard.

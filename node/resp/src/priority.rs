@@ -4,7 +4,7 @@ use crate::{
     args::Args,
     batch::Class,
     call, codec,
-    command_table::{SCRIPTING, Spec, flag},
+    command_table::{Spec, flag},
     server::Server,
     session::Session,
 };
@@ -46,8 +46,12 @@ fn of_command(server: &Server, namespace: NamespaceId, spec: &Spec, args: Args<'
         Presence::Absent if is_named_lock(key.id()) || takes_lock(spec, args) => Priority::Existing,
         Presence::Absent => Priority::New,
         _ if sets_ttl(spec) && expires_now(server, spec, args) => Priority::Logout,
-        _ if spec.group.name == SCRIPTING.name && may_delete(server, namespace, spec, args) => Priority::Logout,
-        Presence::Unknown | Presence::Present { .. } => Priority::Existing,
+        _ if spec.has(flag::READONLY) || spec.name == "getex" => Priority::Read,
+        Presence::Unknown | Presence::Present { .. } => match script_class(server, namespace, spec, args) {
+            Some(Class::Release) => Priority::Logout,
+            Some(Class::Read) => Priority::Read,
+            _ => Priority::Existing,
+        },
     })
 }
 
@@ -71,11 +75,11 @@ fn takes_lock(spec: &Spec, args: Args<'_>) -> bool {
     spec.name == "set" && option("nx").is_some() && is_lock(args.at(1), args.at(2).len(), ttl_ms())
 }
 
-fn may_delete(server: &Server, namespace: NamespaceId, spec: &Spec, args: Args<'_>) -> bool {
+fn script_class(server: &Server, namespace: NamespaceId, spec: &Spec, args: Args<'_>) -> Option<Class> {
     let source = match spec.name {
         "eval" => server.scripts.add(namespace, args.at(1)).ok(),
         "evalsha" => server.scripts.get(namespace, args.at(1)),
         _ => None,
     };
-    source.is_some_and(|source| source.class == Class::Release)
+    source.map(|source| source.class)
 }

@@ -150,6 +150,8 @@ pub struct Session {
     pub may_write: bool,
     /// Whether the present commands are steps of a transaction or a script, which read and write values as they are stored.
     pub runs_steps: bool,
+    /// Whether the next command has been counted against its user's rate limit already.
+    pub is_counted: bool,
     /// What the present transaction publishes once it is done: the namespace, the channel and the message.
     pub messages: Vec<(NamespaceId, Bytes, Bytes)>,
     /// The region's state at the time when `namespace` was last updated.
@@ -201,6 +203,7 @@ impl Session {
             tally: None,
             may_write: true,
             runs_steps: false,
+            is_counted: false,
             messages: Vec::new(),
             region,
         }
@@ -295,7 +298,8 @@ impl Session {
     pub fn log_in(&mut self, login: Login, open: &OpenConnections) -> Result<(), Error> {
         if self.login.as_ref().is_none_or(|before| before.name != login.name) {
             let place = open.of_user(&login.name, login.user.connections_max, certificates::Protocol::Redis);
-            self._place = Some(place.map_err(|error| format!("ERR {error}"))?);
+            // phpredis throws for this prefix. After any other `ERR` it would go on in the default namespace.
+            self._place = Some(place.map_err(|error| format!("ERR AUTH refused: {error}"))?);
         }
         self.granted.clear();
         let region = Arc::clone(&self.region);

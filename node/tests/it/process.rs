@@ -47,7 +47,7 @@ async fn a_node_keeps_files_for_itself_whoever_connects() {
         }
     }
     let mut late = wire::Client::connect(node.first().resp).await;
-    assert_eq!(wire::shown(&late.reply().await), "-ERR max number of clients reached");
+    assert!(wire::shown(&late.reply().await).ends_with(" max number of clients reached"));
     let open = fs::read_dir(proc_file(&node, "fd")).expect("the node runs").count();
     assert!(open < OPEN_FILES_MAX * 2 / 3, "{open} files are open");
     first.expect("SET still v", "+OK").await;

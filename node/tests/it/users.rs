@@ -102,7 +102,9 @@ async fn each_user_may_do_what_the_role_and_the_grants_say() {
     // As many connections as permitted.
     sojourn(&node, ROOT, "", &["user", "set", "report", "--connections", "1"]).done();
     let mut second = Client::connect(node.first().resp).await;
-    second.expect_start("AUTH report pw", "-ERR user report has reached the limit of 1 connections").await;
+    second
+        .expect_start("AUTH report pw", "-ERR AUTH refused: user report has reached the limit of 1 connections")
+        .await;
     report.expect("AUTH report pw", "+OK").await;
     sojourn(&node, ROOT, "", &["user", "set", "report", "--connections", "0"]).done();
 

@@ -14,7 +14,7 @@ mod shedding;
 mod tests;
 mod window;
 
-pub use priority::{Presence, Priority, is_lock, is_named_lock};
+pub use priority::{Presence, Priority, READ_DEADLINE, is_lock, is_named_lock, waiting_overdraft_s};
 pub use queue::{Demand, Position, Seniority};
 pub use shedding::CROWD_REQUESTS;
 pub use window::Resource;

@@ -1,6 +1,10 @@
 //! What matters most. Queues, rate limits, quotas and the memory guard share this order.
 
 use crate::policy::EXACT_LIFETIME_MS_MAX;
+use std::time::Duration;
+
+/// For how long a [`Priority::Read`] waits for admission or a rate limit: a second less than clients are told to wait.
+pub const READ_DEADLINE: Duration = crate::timing::RECONNECT;
 
 /// The harm of refusing a request, least first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -9,8 +13,10 @@ pub enum Priority {
     Bulk,
     /// Requests for keys that do not exist: a visitor cannot log in.
     New,
-    /// Requests for existing sessions and their locks: a user may be logged out.
+    /// Other requests for existing sessions, and their locks: a page fails.
     Existing,
+    /// A Redis client's reads of existing sessions: some frameworks take an error for a missing session, and log the user out.
+    Read,
     /// Logouts, and what else would leave a session or a lock in place.
     Logout,
 }
@@ -31,7 +37,7 @@ pub enum Presence {
 
 impl Priority {
     /// Lowest first.
-    pub const ALL: [Self; 4] = [Self::Bulk, Self::New, Self::Existing, Self::Logout];
+    pub const ALL: [Self; 5] = [Self::Bulk, Self::New, Self::Existing, Self::Read, Self::Logout];
 
     /// Its label in metrics.
     pub fn name(self) -> &'static str {
@@ -39,6 +45,7 @@ impl Priority {
             Self::Bulk => "bulk",
             Self::New => "new",
             Self::Existing => "existing",
+            Self::Read => "read",
             Self::Logout => "logout",
         }
     }
@@ -47,10 +54,16 @@ impl Priority {
     pub fn overdraft_s(self) -> f64 {
         match self {
             Self::Bulk | Self::New => 0.0,
-            Self::Existing => 0.2,
+            Self::Existing | Self::Read => 0.2,
             Self::Logout => 1.0,
         }
     }
+}
+
+/// [`Priority::overdraft_s`] of a read that has waited for its rate limit. It begins below that of saves, so that the pages which have
+/// begun can end. It grows, so that the oldest read is next and a flood of saves cannot starve it, but leaves room for logouts.
+pub fn waiting_overdraft_s(waited: Duration) -> f64 {
+    0.05 + 0.75 * waited.div_duration_f64(READ_DEADLINE).min(1.0)
 }
 
 /// Whether a `SET NX` takes a lock. Django creates sessions with that command too.

@@ -7,7 +7,7 @@ use crate::NamespaceId;
 use std::collections::BTreeMap;
 
 /// By priority: how far a unit of cost advances a lane's clock. The lane with the earliest clock is next.
-const STRIDES: [u64; 4] = [128, 32, 4, 1];
+const STRIDES: [u64; Priority::ALL.len()] = [128, 32, 4, 2, 1];
 
 /// The most that a request may cost to pass a full window.
 const URGENT_COST_MAX: u32 = 4;
@@ -44,7 +44,7 @@ pub struct Position {
 
 #[derive(Debug)]
 pub(super) struct Queue<W> {
-    lanes: [Lane<W>; 4],
+    lanes: [Lane<W>; Priority::ALL.len()],
     clock: u64,
     len: usize,
 }
@@ -110,7 +110,8 @@ impl<W> Queue<W> {
         let is_small = |at: &usize| {
             self.lanes[*at].waiters.values().next().is_some_and(|(demand, _)| demand.cost <= URGENT_COST_MAX)
         };
-        let at = [Priority::Logout as usize, Priority::Existing as usize].into_iter().find(is_small)?;
+        let at =
+            [Priority::Logout, Priority::Read, Priority::Existing].map(|it| it as usize).into_iter().find(is_small)?;
         self.pop_from(at).map(|(_, waiter)| waiter)
     }
 

@@ -19,7 +19,7 @@ const CALM: Duration = Duration::from_millis(700);
 
 /// By priority: when the present overload was first and last seen.
 #[derive(Debug, Default)]
-pub(super) struct Shedding([Option<(Duration, Duration)>; 4]);
+pub(super) struct Shedding([Option<(Duration, Duration)>; Priority::ALL.len()]);
 
 impl Shedding {
     /// Whether to refuse a request, in whose lane so many `waiters` have so many `requests`.
@@ -34,6 +34,8 @@ impl Shedding {
             Priority::Bulk => 100,
             Priority::New => 250,
             Priority::Existing => 400,
+            // Such a read may have queued behind a save on its connection.
+            Priority::Read => 1_000,
             Priority::Logout => return false,
         });
         let is_current = |(_, last): &(Duration, Duration)| now < *last + CALM;

@@ -58,8 +58,8 @@ fn higher_priorities_get_more_and_none_starves() {
         add(&mut node, 2_000, SHOP, priority, 1);
     }
     let admitted = run(&mut node, 60, 50, 0);
-    let counts = Priority::ALL.map(|of| admitted[..1_650].iter().filter(|it| it.priority == of).count());
-    assert_eq!((admitted[0].priority, counts), (Logout, [10, 40, 320, 1_280]));
+    let counts = Priority::ALL.map(|of| admitted[..1_145].iter().filter(|it| it.priority == of).count());
+    assert_eq!((admitted[0].priority, counts), (Logout, [5, 20, 160, 320, 640]));
 }
 
 #[test]
@@ -75,7 +75,11 @@ fn a_single_request_passes_pipelines_and_a_refusal_costs_no_seniority() {
 
 #[test]
 fn a_burst_waits_and_a_standing_queue_is_cut_from_the_lowest_priority() {
-    for (overloaded, expected) in [(New, [true, true, false, false]), (Existing, [true, true, true, false])] {
+    for (overloaded, expected) in [
+        (New, [true, true, false, false, false]),
+        (Existing, [true, true, true, false, false]),
+        (Read, [true, true, true, true, false]),
+    ] {
         let mut node = Node::new(1);
         add(&mut node, 100, SHOP, overloaded, 10);
         assert_eq!(first_refusal_ms(&mut node, overloaded), Some(1_600));

@@ -169,7 +169,17 @@ impl Gatekeeper {
     /// Whether a user may make a further request now, as far as this node knows of the others.
     pub fn may_ask(&self, login: &Login, priority: impl FnOnce() -> Priority) -> bool {
         let most = login.user.requests_per_s_max;
-        most == 0 || self.rates.take(&login.name, most, Priority::New) || self.rates.take(&login.name, most, priority())
+        let take = |priority: Priority| self.rates.take(&login.name, most, priority.overdraft_s());
+        most == 0 || take(Priority::New) || take(priority())
+    }
+
+    /// The same for a read that waits for its user's limit.
+    pub fn may_read(&self, login: &Login, waited: std::time::Duration) -> bool {
+        self.rates.take(
+            &login.name,
+            login.user.requests_per_s_max,
+            sojourn_core::admission::waiting_overdraft_s(waited),
+        )
     }
 
     /// Whether a caller from this address needs no login.

@@ -5,7 +5,8 @@ use sojourn_cluster::backend::Backend;
 use sojourn_core::admission::Priority;
 
 pub(super) fn measure(make: &Maker<'_>, backend: &dyn Backend) -> prometheus::Result<()> {
-    let help = "Redis connections and gRPC calls that wait for admission, by priority: bulk, new, existing or logout.";
+    let help =
+        "Redis connections and gRPC calls that wait for admission, by priority: bulk, new, existing, read or logout.";
     let waiting = make.gauges("admission_waiting", &["priority"], help)?;
     let help = "Requests refused because of overload, by namespace and priority.";
     let refused = make.counters("admission_refused_total", &["namespace", "priority"], help)?;

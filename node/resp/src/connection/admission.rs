@@ -3,13 +3,15 @@
 //! A connection asks for a *turn*, which covers the requests that have arrived. Until it gets one, they stay bytes in its buffer or its
 //! socket. Their priority is looked up only if they have to queue.
 
+mod rate_limit;
+
 use super::{Connection, End, GIVES_UP_AFTER, LEFT_BYTES_MAX, READ_BYTES, READ_BYTES_MIN, backlog::Backlog};
 use crate::{batch::Batch, call, priority, requests::Run, session::ReplyMode};
 use futures::FutureExt;
 use sojourn_cluster::backend::admit::scheduler::CHECK_EVERY;
 use sojourn_core::{
     NamespaceId,
-    admission::{Demand, Priority, TURN_COST_MAX, cost},
+    admission::{Demand, Priority, READ_DEADLINE, TURN_COST_MAX, cost},
 };
 use std::{sync::Arc, time::Duration};
 use tokio::{
@@ -62,6 +64,11 @@ impl Turns {
         }
     }
 
+    /// When the next request began to wait, if it has.
+    fn arrival(&mut self) -> Option<Instant> {
+        self.backlog.as_mut()?.arrival(self.offset)
+    }
+
     fn backlog(&mut self) -> &mut Backlog {
         self.backlog.get_or_insert_default()
     }
@@ -74,15 +81,25 @@ pub enum Verdict {
     Refused {
         should_yield: bool,
     },
-    Queue(Demand),
+    Queue(Wait),
+}
+
+/// What a request waits for.
+pub enum Wait {
+    Turn(Demand),
+    /// With the pause before it asks again.
+    RateLimit(Duration),
 }
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
     /// Decides on the parsed request, which has so many bytes.
     pub(super) fn admit(&mut self, bytes: usize) -> Verdict {
         let Some(namespace) = self.session.namespace.as_ref().map(|it| it.id) else { return Verdict::Run };
+        if let Some(pause) = self.rate_limit_pause(bytes) {
+            return Verdict::Queue(Wait::RateLimit(pause));
+        }
         let own_cost = cost(1 + self.parser.args(&self.input).len() / 8, bytes);
-        let arrived = self.turns.backlog.as_mut().and_then(|backlog| backlog.arrival(self.turns.offset));
+        let arrived = self.turns.arrival();
         if self.turns.left == 0 {
             let cost = self.turn_cost(bytes, own_cost, TURN_COST_MAX);
             if self.server.backend.admission().scheduler.try_admit(namespace, cost) {
@@ -94,16 +111,28 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
             && let Some(demand) = self.demand(namespace, bytes, own_cost)
         {
             let scheduler = &self.server.backend.admission().scheduler;
-            if demand.refusable > 0 && late.is_some_and(|at| scheduler.refuses(namespace, demand.priority, at)) {
+            let patience = self.patience_of(demand.priority, bytes);
+            if demand.refusable > 0
+                && late.is_some_and(|at| scheduler.refuses(namespace, demand.priority, at, patience))
+            {
                 return self.refuse(demand.priority);
             }
             if self.turns.left == 0 {
                 let cost_max = if scheduler.is_shared() { SHARED_TURN_COST_MAX } else { TURN_COST_MAX };
-                return Verdict::Queue(Demand { cost: self.turn_cost(bytes, own_cost, cost_max), ..demand });
+                return Verdict::Queue(Wait::Turn(Demand {
+                    cost: self.turn_cost(bytes, own_cost, cost_max),
+                    ..demand
+                }));
             }
         }
         self.turns.left = self.turns.left.saturating_sub(own_cost);
         Verdict::Run
+    }
+
+    /// For how long a request waits at least, instead of being refused. A client that goes on sending has to be refused sooner, or its
+    /// backlog would outlast the overload.
+    fn patience_of(&self, priority: Priority, bytes: usize) -> Duration {
+        if priority == Priority::Read && !self.has_pipeline(bytes) { READ_DEADLINE } else { Duration::ZERO }
     }
 
     /// Estimates how many requests have arrived.
@@ -167,11 +196,16 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
     }
 
     /// Waits for a turn, or until it is time to decide on the request again. Earlier requests are answered meanwhile.
-    pub(super) async fn queue(&mut self, demand: Demand, bytes: usize) -> Result<(), End> {
+    pub(super) async fn queue(&mut self, wait: Wait, bytes: usize) -> Result<(), End> {
+        let demand = match wait {
+            Wait::Turn(demand) => demand,
+            Wait::RateLimit(pause) => return self.throttle(pause).await,
+        };
         let (server, began) = (Arc::clone(&self.server), Instant::now());
         let waiting_since = *self.turns.backlog().waiting_since.get_or_insert(began);
-        let has_left = self.turns.backlog().read_due(began) <= began && !self.read_backlog(began);
-        if has_left && began >= waiting_since + GIVES_UP_AFTER && !self.has_logout() {
+        let has_left = !self.note_waiting(began);
+        // A logout is carried out even if nobody waits for it.
+        if has_left && began >= waiting_since + GIVES_UP_AFTER && self.priority() != Some(Priority::Logout) {
             tracing::debug!(client = self.session.client.id, "dropping queued requests: client disconnected");
             return Err(End::Quietly);
         }
@@ -180,7 +214,6 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
             self.turns.backlog().pipeline_end = end;
         }
         let (scheduler, backlog) = (&server.backend.admission().scheduler, self.turns.backlog());
-        backlog.note_arrived(end, began);
         let (due, seniority) = (backlog.read_due(began), &mut backlog.seniority[demand.priority as usize]);
         let mut ticket = scheduler.enqueue(demand, *seniority);
         *seniority = Some(ticket.seniority());
@@ -210,6 +243,14 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
         Ok(())
     }
 
+    /// Notes that the requests which have arrived are waiting. Returns false if the client is seen to have hung up.
+    fn note_waiting(&mut self, now: Instant) -> bool {
+        let is_open = self.turns.backlog().read_due(now) > now || self.read_backlog(now);
+        let end = self.turns.offset + self.input.len() as u64;
+        self.turns.backlog().note_arrived(end, now);
+        is_open
+    }
+
     /// Reads what has arrived, to learn its age. Returns false at the end of the stream.
     fn read_backlog(&mut self, now: Instant) -> bool {
         let bytes_max = if self.server.buffers.has_room() { LEFT_BYTES_MAX } else { READ_BYTES };
@@ -227,10 +268,9 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
         is_open
     }
 
-    /// Whether the parsed request is one. It is carried out even if nobody waits for it.
-    fn has_logout(&self) -> bool {
+    /// That of the parsed request.
+    fn priority(&self) -> Option<Priority> {
         let args = self.parser.args(&self.input);
-        call::find(args)
-            .is_ok_and(|spec| priority::of(&self.server, &self.session, spec, args) == Some(Priority::Logout))
+        priority::of(&self.server, &self.session, call::find(args).ok()?, args)
     }
 }

@@ -1,7 +1,7 @@
 //! What a connection knows about the requests that wait for admission: their age, and whether waiting slows their client down.
 
 use sojourn_cluster::backend::admit::scheduler::CHECK_EVERY;
-use sojourn_core::admission::Seniority;
+use sojourn_core::admission::{Priority, Seniority};
 use std::{collections::VecDeque, time::Duration};
 use tokio::time::Instant;
 
@@ -23,7 +23,7 @@ pub struct Backlog {
     /// Where its last long pipeline ends, whose last few requests would not look like one.
     pub pipeline_end: u64,
     /// By priority.
-    pub seniority: [Option<Seniority>; 4],
+    pub seniority: [Option<Seniority>; Priority::ALL.len()],
     /// Since when the connection has been waiting for its next turn.
     pub waiting_since: Option<Instant>,
     /// Since when the commands in the batch had queued, if their saves need the guard against logouts.

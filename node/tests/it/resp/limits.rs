@@ -78,7 +78,14 @@ async fn a_node_accepts_as_many_connections_as_it_reports() {
         clients.push(client);
     }
     let refusal = shown(&Client::connect(cluster.first().resp).await.reply().await);
-    assert!(refusal.contains("max number of clients reached"), "{refusal}");
+    assert!(refusal.starts_with("-ERR max number of clients reached"), "{refusal}");
+    // phpredis begins without a handshake, and would take `-ERR` for a missing key.
+    for (first, code) in [("HELLO 3\r\n", "-ERR"), ("*2\r\n$3\r\nGET\r\n$1\r\nk\r\n", "-TRYAGAIN")] {
+        let mut late = Client::connect(cluster.first().resp).await;
+        late.send_raw(first.as_bytes()).await;
+        let refusal = shown(&late.reply().await);
+        assert!(refusal.starts_with(&format!("{code} max number of clients reached")), "{refusal}");
+    }
     expect(&mut clients[0], "SET k v", &[], "+OK").await;
 }
 

@@ -1,13 +1,17 @@
 //! Admission control on one node. Slow scripts make its capacity small, however fast the machine is.
 
-use crate::wire::{Client, request};
-use sojourn_test_kit::{cluster::Cluster, within};
+use crate::wire::{Client, request, shown};
+use sojourn_core::admission::READ_DEADLINE;
+use sojourn_test_kit::{
+    cluster::{Cluster, na},
+    within,
+};
 use std::{net::SocketAddr, time::Duration};
 use tokio::{
     io::{AsyncWriteExt, copy, sink},
     net::TcpStream,
     task::JoinSet,
-    time::{interval, sleep},
+    time::{Instant, interval, sleep},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -20,7 +24,7 @@ async fn overload_refuses_new_sessions_and_neither_users_nor_imports() {
     neighbour.expect("SELECT 1", "+OK").await;
     user.expect("SET sess:ada cart EX 3600", "+OK").await;
 
-    let flood = JoinSet::from_iter((0..32).map(|_| flood(node.first().resp)));
+    let flood = JoinSet::from_iter((0..32).map(|_| flood(node.first().resp, || slow_requests(8))));
     let is_reported = async || {
         user.expect("SET sess:ada cart EX 3600", "+OK").await;
         neighbour.expect(r#"EVAL "return redis.call('set', KEYS[1], 1)" 1 sess:bob"#, "+OK").await;
@@ -38,6 +42,35 @@ async fn overload_refuses_new_sessions_and_neither_users_nor_imports() {
     import.reply().await;
     user.expect("EXISTS sess:ada", ":0").await;
     assert_eq!(refused(&node, "existing"), 0.0);
+}
+
+/// Django takes a refused read for a missing session. Its workers have one request each, which bounds their queue.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_of_a_session_waits_until_its_deadline_while_the_excess_is_refused() {
+    // Scripts on one key would queue behind each other, and not for admission.
+    const SESSIONS: u64 = 500;
+    fn slow_read() -> Vec<u8> {
+        let key = format!("sess:{}", next_number() % SESSIONS);
+        request(&[b"EVAL", b"for i = 1, 1e6 do end return redis.call('exists', KEYS[1])", b"1", key.as_bytes()])
+    }
+    let node = crate::spec("na", 1).serve();
+    let address = node.first().resp;
+    let mut user = Client::connect(address).await;
+    user.expect(&format!("MSET{}", String::from_iter((0..SESSIONS).map(|it| format!(" sess:{it} 1")))), "+OK").await;
+
+    let flood = JoinSet::from_iter((0..32).map(|_| flood(address, || (0..8).flat_map(|_| slow_read()).collect())));
+    let is_refusal = |line: &str| line.starts_with("sojourn_admission_refused_total") && !line.ends_with(" 0");
+    within(TIMEOUT, "the flood is refused", async || node.metrics(na(0) + 1).lines().any(is_refusal)).await;
+    let worker = async move || {
+        let (mut worker, began) = (Client::connect(address).await, Instant::now());
+        worker.send_raw(&slow_read()).await;
+        (shown(&worker.reply().await), began.elapsed())
+    };
+    for (reply, waited) in futures::future::join_all((0..100).map(|_| worker())).await {
+        assert!(reply == ":1" || waited >= READ_DEADLINE, "after {waited:?}: {reply}");
+    }
+    drop(flood);
+    user.expect("EXISTS sess:0", ":1").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -64,11 +97,11 @@ fn refused(node: &Cluster, priority: &str) -> f64 {
 }
 
 /// Sends in open loop, and discards the replies.
-async fn flood(node: SocketAddr) {
+async fn flood(node: SocketAddr, batch: fn() -> Vec<u8>) {
     let (mut replies, mut requests) = TcpStream::connect(node).await.expect("connected").into_split();
     let (mut ticks, mut discarded) = (interval(Duration::from_millis(50)), sink());
     let send = async {
-        while requests.write_all(&slow_requests(8)).await.is_ok() {
+        while requests.write_all(&batch()).await.is_ok() {
             ticks.tick().await;
         }
     };

@@ -75,7 +75,7 @@ impl Scheduler {
         let arrived = Instant::now();
         let mut ticket = self.enqueue(Demand { namespace, priority, cost, refusable: 1 }, None);
         while timeout(CHECK_EVERY, &mut ticket).await.is_err() {
-            if self.refuses(namespace, priority, arrived) {
+            if self.refuses(namespace, priority, arrived, Duration::ZERO) {
                 return false;
             }
         }
@@ -97,10 +97,12 @@ impl Scheduler {
         step
     }
 
-    /// Whether to refuse a request that has queued since it `arrived`. If so, it is counted.
-    pub fn refuses(&self, namespace: NamespaceId, priority: Priority, arrived: Instant) -> bool {
+    /// Whether to refuse a request that has queued since it `arrived`. If so, it is counted. Within its `patience` it is never refused,
+    /// but lower priorities are on its behalf.
+    pub fn refuses(&self, namespace: NamespaceId, priority: Priority, arrived: Instant, patience: Duration) -> bool {
         let (now, mut state) = (Instant::now(), self.state.lock());
-        let is_refused = state.rounds.sheds(namespace, priority, now - arrived, now - self.origin);
+        let is_refused =
+            state.rounds.sheds(namespace, priority, now - arrived, now - self.origin) && now - arrived >= patience;
         if is_refused {
             *state.refused.entry((namespace, priority)).or_default() += 1;
         }
