@@ -1,5 +1,5 @@
 /** Failures after which the same command may succeed. A write may have been applied all the same. */
-const TRANSIENT = new Set(["CLUSTERDOWN", "TRYAGAIN", "NOREPLICAS", "LOADING", "CONNECTION", "PREEMPTED"]);
+const TRANSIENT = new Set(["CLUSTERDOWN", "TRYAGAIN", "NOREPLICAS", "INDOUBT", "LOADING", "CONNECTION", "PREEMPTED"]);
 
 /** A failed store operation. */
 export class SojournError extends Error {
@@ -23,7 +23,7 @@ export function isTransient(error: unknown): boolean {
 }
 
 export function isRateLimited(error: SojournError): boolean {
-  return error.message.startsWith("ERR rate limit exceeded");
+  return error.code === "RATELIMIT" || error.message.startsWith("ERR rate limit exceeded");
 }
 
 /** Whether a healthy node has shed the command without executing it. */

@@ -12,10 +12,11 @@ pub use order::Class;
 
 use super::{
     chunks,
-    command_plan::{Plan, READS_MAX, reply_from, reply_from_reads, unexpected},
+    command_plan::{Plan, READS_MAX, reply_from_reads, reply_from_writes, unexpected},
     command_table::Spec,
     error::Error,
     reply::Reply,
+    semantics::Semantics,
     server::Server,
     session::Session,
     slow_log,
@@ -103,6 +104,8 @@ pub struct CommandInfo {
     pub words: usize,
     /// The total length of its arguments in bytes.
     pub bytes: usize,
+    /// How its error is worded.
+    pub(crate) semantics: Semantics,
 }
 
 impl Batch {
@@ -382,9 +385,9 @@ fn write_reply(
         }
         Work::Failed(error) => Err(error),
         Work::Writes(_, on) => {
-            let mut outcomes = responses
+            let outcomes = responses
                 .filter_map(|response| if let Response::Outcome(outcome) = response { Some(outcome) } else { None });
-            reply_from(reply, &mut outcomes, entry.responses, on)
+            reply_from_writes(reply, outcomes, entry.responses, on)
         }
         Work::Reads(_, on, tracked) => {
             let answers = responses
@@ -406,7 +409,7 @@ fn write_reply(
         if !is_counted {
             server.stats.per_command.count_failed(entry.about.spec);
         }
-        tell_error(server, reply, begin, &error);
+        tell_error(server, reply, begin, &entry.about.semantics.word(error));
     }
     if entry.about.silent {
         reply.truncate(begin);

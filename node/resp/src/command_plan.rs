@@ -173,6 +173,26 @@ pub fn reply_from<T>(
     told
 }
 
+/// The same for writes, of which some may be applied although another fails.
+///
+/// # Errors
+/// The error that the handler returns.
+pub fn reply_from_writes(
+    reply: &mut Reply,
+    outcomes: impl Iterator<Item = Result<Outcome, Unavailable>>,
+    count: usize,
+    on: OnWrite,
+) -> Result<(), Error> {
+    let mut may_be_applied = false;
+    let mut noted = outcomes.inspect(|outcome| {
+        may_be_applied |= match outcome {
+            Ok(outcome) => !matches!(outcome, Outcome::Refused(_)),
+            Err(error) => Error::from(error.clone()).kind() == super::error::Kind::InDoubt,
+        }
+    });
+    reply_from(reply, &mut noted, count, on).map_err(|error| if may_be_applied { error.of_part() } else { error })
+}
+
 /// The same for reads, which count as hits and misses.
 ///
 /// # Errors
@@ -219,7 +239,7 @@ impl<T> Results<'_, T> {
     }
 }
 
-const UNEXPECTED: Error = Error::new("ERR the response does not match the request type; this is a bug in Sojourn");
+const UNEXPECTED: Error = Error::failed("ERR the response does not match the request type; this is a bug in Sojourn");
 
 impl Results<'_, Outcome> {
     /// The next outcome of a write.

@@ -27,7 +27,7 @@ pub const READ_BYTES_MAX: u64 = 64 << 20;
 pub const TOO_BUSY: Error =
     Error::new("TRYAGAIN command not executed: other clients keep modifying its keys; retry, or use fewer keys");
 const TOO_LARGE: Error =
-    Error::new("ERR the keys to read exceed 64 MiB in total, so nothing was written; use fewer keys");
+    Error::failed("ERR the keys to read exceed 64 MiB in total, so nothing was written; use fewer keys");
 const APART: Error = Error::new(
     "CROSSSLOT Keys in request don't hash to the same slot: this command requires all keys to be in one shard; give \
      them a common hash {tag}",
@@ -175,7 +175,9 @@ pub async fn read(server: &Server, keys: &[Key]) -> Result<Draft, Error> {
 pub async fn write(writer: &Writer, changes: Changes) -> Result<bool, Error> {
     match log(writer, changes).await? {
         None => Ok(false),
-        Some(refused) => refused.into_iter().next().map_or(Ok(true), |(_, refusal)| Err(refusal.into())),
+        Some(refused) => {
+            refused.into_iter().next().map_or(Ok(true), |(_, refusal)| Err(Error::from(refusal).of_part()))
+        }
     }
 }
 
@@ -207,7 +209,7 @@ pub async fn log(writer: &Writer, changes: Changes) -> Result<Option<Vec<(usize,
 /// The region cannot be asked.
 pub async fn are_unchanged(server: &Server, seen: &[(Key, Option<Version>)]) -> Result<bool, Error> {
     if seen.iter().any(|(_, version)| sojourn_core::watch::is_of_missing(*version)) {
-        return crate::watched::are_unchanged(server, seen).await;
+        return crate::watched::are_unchanged(server, seen).await.map_err(Error::of_read);
     }
     let views = server.views(seen.iter().map(|(key, _)| key), &Projection::Summary);
     for ((_, version), view) in seen.iter().zip(views.await) {

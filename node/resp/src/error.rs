@@ -8,12 +8,45 @@ use std::{borrow::Cow, fmt::Write};
 
 /// An error reply: a code in capitals, a space, the message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Error(pub Cow<'static, str>);
+pub struct Error(pub Cow<'static, str>, Kind);
+
+/// What an error says about its command. `semantics` words the reply by this.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// The text is final.
+    Refused,
+    /// The store could not answer, and nothing was written.
+    Failed,
+    /// If the command writes, that may have been applied.
+    InDoubt,
+}
 
 impl Error {
     /// An error with a constant text.
     pub const fn new(text: &'static str) -> Self {
-        Self(Cow::Borrowed(text))
+        Self(Cow::Borrowed(text), Kind::Refused)
+    }
+
+    /// The same if the store has failed, and not the request.
+    pub const fn failed(text: &'static str) -> Self {
+        Self(Cow::Borrowed(text), Kind::Failed)
+    }
+
+    pub(crate) fn kind(&self) -> Kind {
+        self.1
+    }
+
+    /// This error, if it has ended a read, or a command before its write.
+    #[must_use]
+    pub fn of_read(self) -> Self {
+        Self(self.0, Kind::Failed)
+    }
+
+    /// This error, if other parts of its command may have been applied.
+    #[must_use]
+    pub fn of_part(self) -> Self {
+        let is_transient = matches!(self.code(), "CLUSTERDOWN" | "TRYAGAIN" | "LOADING" | "NOREPLICAS" | "MISCONF");
+        if is_transient { Self(self.0, Kind::InDoubt) } else { self }
     }
 
     /// The code at the beginning of the text. What scripts raise may begin with anything, and counts as `ERR` then.
@@ -27,7 +60,7 @@ impl Error {
 
 impl From<String> for Error {
     fn from(text: String) -> Self {
-        Self(Cow::Owned(text))
+        Self(Cow::Owned(text), Kind::Refused)
     }
 }
 
@@ -55,7 +88,7 @@ pub const NO_PERMISSION: Error = Error::new(
      data, or with the role operator to inspect or manage clients",
 );
 /// The reply is longer than [`REPLY_BYTES_MAX`](super::reply::REPLY_BYTES_MAX).
-pub const REPLY_TOO_LONG: Error = Error::new("ERR the reply exceeds the client output buffer limit");
+pub const REPLY_TOO_LONG: Error = Error::failed("ERR the reply exceeds the client output buffer limit");
 
 /// Admission control has refused the command.
 pub const OVERLOADED: Error = Error::new("TRYAGAIN overloaded: command not executed; retry with backoff");
@@ -105,18 +138,21 @@ impl From<KeyError> for Error {
 
 impl From<Unavailable> for Error {
     fn from(unavailable: Unavailable) -> Self {
-        match &unavailable {
+        let (code, kind) = match &unavailable {
+            Unavailable::WriteFailed { may_be_applied: false, .. } => ("CLUSTERDOWN", Kind::Failed),
             Unavailable::NoLeader { .. }
             | Unavailable::HomeAway { .. }
             | Unavailable::NotActing { .. }
             | Unavailable::WriteFailed { .. }
-            | Unavailable::OldStore { .. } => format!("CLUSTERDOWN {unavailable}").into(),
-            Unavailable::NotCopied { .. } => format!("NOREPLICAS {unavailable}").into(),
-            Unavailable::DiskFull => format!("MISCONF {unavailable}").into(),
-            Unavailable::Overloaded { .. } | Unavailable::InUse { .. } => format!("TRYAGAIN {unavailable}").into(),
-            Unavailable::Loading => Self::new("LOADING Redis is loading the dataset in memory"),
-            Unavailable::Undecided(reason) | Unavailable::Refused(reason) => format!("ERR {reason}").into(),
-        }
+            | Unavailable::OldStore { .. } => ("CLUSTERDOWN", Kind::InDoubt),
+            Unavailable::NotCopied { .. } => ("NOREPLICAS", Kind::InDoubt),
+            Unavailable::DiskFull => ("MISCONF", Kind::Failed),
+            Unavailable::Overloaded { .. } | Unavailable::InUse { .. } => ("TRYAGAIN", Kind::Failed),
+            Unavailable::Loading => return Self::failed("LOADING Redis is loading the dataset in memory"),
+            Unavailable::Undecided(_) => ("ERR", Kind::InDoubt),
+            Unavailable::Refused(_) => ("ERR", Kind::Failed),
+        };
+        Self(format!("{code} {unavailable}").into(), kind)
     }
 }
 
@@ -144,13 +180,11 @@ impl From<Refusal> for Error {
             | Refusal::SlotMoved { .. }
             | Refusal::Slot(_) => format!("TRYAGAIN {refusal}").into(),
             Refusal::TooLarge { bytes, bytes_max, ref largest } => too_large(bytes, bytes_max, largest),
-            Refusal::Conflict { .. }
-            | Refusal::Revoked { .. }
-            | Refusal::Destroyed
-            | Refusal::Stays
-            | Refusal::Abroad { .. }
-            | Refusal::AnswerForgotten
-            | Refusal::AnswersTooLarge => format!("ERR {refusal}").into(),
+            Refusal::Conflict { .. } | Refusal::Revoked { .. } | Refusal::Destroyed | Refusal::Stays => {
+                format!("ERR {refusal}").into()
+            }
+            Refusal::Abroad { .. } | Refusal::AnswersTooLarge => Self(format!("ERR {refusal}").into(), Kind::Failed),
+            Refusal::AnswerForgotten => Self(format!("ERR {refusal}").into(), Kind::InDoubt),
         }
     }
 }

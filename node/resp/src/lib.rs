@@ -11,6 +11,7 @@
 //! - [`drafting`] reads sessions and writes what was made of them if they are unchanged, for scripts and commands that read first;
 //! - `scripting` runs Lua scripts, whose commands pass through the same handlers;
 //! - [`programs`] takes scripts to the region that has their keys;
+//! - `semantics` words an error by whether its command is safe to repeat;
 //! - `saves` lets requests that change the same session at the same time keep each other's changes.
 //!
 //! What tools read about all this is in [`stats`], [`command_stats`] and [`slow_log`].
@@ -48,6 +49,7 @@ pub mod reply;
 mod requests;
 mod saves;
 mod scripting;
+mod semantics;
 mod sending;
 mod server;
 pub mod session;

@@ -13,6 +13,7 @@ use super::{
     error::{Error, OVERLOADED},
     namespace_policy,
     reply::Reply,
+    semantics::Semantics,
     server::Server,
     session::{ReplyMode, Session},
     slow_log,
@@ -60,12 +61,14 @@ impl Run<'_> {
         if self.server.hub.tracking.is_used() {
             self.track(spec, args);
         }
-        let about = CommandInfo { spec, silent, words: args.len(), bytes: args.bytes() };
+        let about =
+            CommandInfo { spec, silent, words: args.len(), bytes: args.bytes(), semantics: Semantics::default() };
         if spec.has(flag::BARRIER) {
             self.flush().await;
         }
         match self.plan(spec, args, silent) {
             Ok(plan) => {
+                let about = CommandInfo { semantics: Semantics::of(spec, args, &plan), ..about };
                 self.session.count(&self.server.gate.symptoms().callers, namespace_policy::saves(plan.writes_known()));
                 if self.session.tracking.as_ref().is_some_and(|modes| modes.no_loop) {
                     self.server.hub.tracking.note_own(self.session.client.id, plan.writes_known());
@@ -125,7 +128,8 @@ impl Run<'_> {
     pub fn refuse(&mut self, error: Error) {
         let silent = self.take_silence();
         call::break_transaction(self.session);
-        self.fail(CommandInfo { spec: commands::unknown(), silent, words: 0, bytes: 0 }, error);
+        let (spec, semantics) = (commands::unknown(), Semantics::default());
+        self.fail(CommandInfo { spec, silent, words: 0, bytes: 0, semantics }, error);
     }
 
     /// Refuses a request because of overload. In a transaction, that can only be its `EXEC`.
@@ -228,7 +232,7 @@ impl Run<'_> {
 
     fn end(&mut self, about: CommandInfo, begin: usize, finished: Result<(), Error>) {
         if let Err(error) = finished {
-            batch::tell_error(self.server, self.reply, begin, &error);
+            batch::tell_error(self.server, self.reply, begin, &about.semantics.word(error));
         }
         if about.silent {
             self.reply.truncate(begin);

@@ -174,7 +174,9 @@ impl Server {
         let reads = keys.into_iter().map(|key| command_plan::get(key.clone(), projection.clone()));
         let backend = Arc::clone(&self.backend);
         let answers = chunks::run(Vec::from_iter(reads), move |chunk| backend.read(chunk));
-        Box::pin(async move { answers.await.into_iter().map(|answer| command_plan::view(answer?)).collect() })
+        let view =
+            |answer: Result<_, _>| answer.map_err(Error::from).and_then(command_plan::view).map_err(Error::of_read);
+        Box::pin(async move { answers.await.into_iter().map(view).collect() })
     }
 
     /// The node to which clients of a cluster are sent for a shard: its leader. While the shard has none, as whenever its lead changes

@@ -14,12 +14,13 @@ use super::{
     args::OwnedArgs,
     batch::{self, CommandInfo},
     call::{self, Call},
-    command_plan::{Plan, READS_MAX, reply_from, reply_from_reads, unexpected},
+    command_plan::{Plan, READS_MAX, reply_from_reads, reply_from_writes, unexpected},
     commands,
     error::Error,
     namespace_policy::{excess, full, missing},
     reply::{REPLY_BYTES_MAX, Reply},
     requests::Run,
+    semantics::Semantics,
     server::Server,
     session::SelectedNamespace,
     writer::renew_epochs,
@@ -66,7 +67,7 @@ fn plans(planned: &[Planned]) -> impl Iterator<Item = &Plan> {
 /// Runs the queued commands and writes their replies.
 ///
 /// # Errors
-/// No command was run, for the reason in the error.
+/// No command was run, unless the error says that its outcome is unknown.
 pub async fn run(run: &mut Run<'_>) -> Result<(), Error> {
     let Some(transaction) = run.session.transaction.take() else { return Err(Error::new("ERR EXEC without MULTI")) };
     let watched = std::mem::take(&mut run.session.watched);
@@ -85,9 +86,14 @@ pub async fn run(run: &mut Run<'_>) -> Result<(), Error> {
     if !watched.is_empty() {
         check_together(run, &watched, &planned)?;
     }
+    let semantics = Semantics::of_transaction(planned.iter().map(|step| step.about.semantics), !watched.is_empty());
+    if planned.iter().filter(|step| step.needs_region()).count() > 1 {
+        planned.iter_mut().for_each(|step| step.about.semantics = step.about.semantics.within(semantics));
+    }
     let is_done = match common_namespace(run, &planned) {
         Some(namespace) if !watched.is_empty() || is_one_shard(run, &planned) => {
-            atomically(run, namespace, watched, (planned, &transaction.queue)).await?
+            let ran = atomically(run, namespace, watched, (planned, &transaction.queue)).await;
+            ran.map_err(|error| semantics.word(error))?
         }
         None if !watched.is_empty() => return Err(SEVERAL_NAMESPACES),
         _ => {
@@ -120,7 +126,8 @@ fn plan(run: &mut Run<'_>, request: &OwnedArgs) -> Planned {
         Ok(Plan::Reads(reads, _)) => reads.len(),
         _ => 0,
     };
-    let about = CommandInfo { spec, silent: false, words: args.len(), bytes: args.bytes() };
+    let semantics = plan.as_ref().map(|plan| Semantics::of(spec, args, plan)).unwrap_or_default();
+    let about = CommandInfo { spec, silent: false, words: args.len(), bytes: args.bytes(), semantics };
     Planned { about, namespace, ready, plan, step_count }
 }
 
@@ -317,7 +324,7 @@ fn tell_all(run: &mut Run<'_>, planned: Vec<Planned>, outcomes: Vec<Result<Outco
     for Planned { about, ready, plan, step_count, .. } in planned {
         let (begin, is_counted) = (reply.len(), plan.is_err());
         let told = plan.and_then(|plan| match plan {
-            Plan::Writes(_, on) => reply_from(reply, &mut outcomes, step_count, on),
+            Plan::Writes(_, on) => reply_from_writes(reply, &mut outcomes, step_count, on),
             Plan::Reads(_, on) => {
                 let answers = outcomes.by_ref().map(|outcome| match outcome? {
                     Outcome::Record(view) => Ok(Answer::Record(view)),
@@ -336,7 +343,7 @@ fn tell_all(run: &mut Run<'_>, planned: Vec<Planned>, outcomes: Vec<Result<Outco
             if !is_counted {
                 stats.per_command.count_failed(about.spec);
             }
-            batch::tell_error(run.server, reply, begin, &error);
+            batch::tell_error(run.server, reply, begin, &about.semantics.word(error));
         }
     }
 }

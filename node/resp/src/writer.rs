@@ -29,7 +29,7 @@ impl Writer {
     /// # Errors
     /// The region was not available.
     pub async fn read(&self, key: &Key, projection: Projection) -> Result<Option<Box<View>>, Error> {
-        Ok(self.server.backend.read_session(key.clone(), projection).await?)
+        self.server.backend.read_session(key.clone(), projection).await.map_err(|error| Error::from(error).of_read())
     }
 
     /// Writes the session under `key`.
@@ -96,7 +96,7 @@ pub async fn renew_epochs(server: &Server, steps: &mut [(Key, Op)]) -> Result<()
     });
     let answers = server.backend.read(reads.collect()).await;
     for ((key, owner), answer) in owned.into_iter().zip(answers) {
-        let Answer::Epoch(epoch) = answer? else { return unexpected() };
+        let Answer::Epoch(epoch) = answer.map_err(|error| Error::from(error).of_read())? else { return unexpected() };
         if epoch > owner.revocation_epoch {
             server.epochs.set(key.namespace().0, &owner.user, epoch);
             owner.revocation_epoch = epoch;

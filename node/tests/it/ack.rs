@@ -28,7 +28,7 @@ fn writes_pass_while_another_region_is_up(world: &Cluster) {
         // A busy machine may be too slow for one try.
         assert_eq!(world.served_at(na(number % 3), &format!("SET a:{number} v EX 3600")), "+OK", "it is acknowledged");
         let counted = world.redis_at(na(0), &format!("INCR count:{number}"));
-        let is_late = counted.starts_with("-NOREPLICAS") || counted.starts_with("-CLUSTERDOWN");
+        let is_late = counted.starts_with("-INDOUBT") || counted.starts_with("-CLUSTERDOWN");
         assert!(counted == ":1" || is_late, "{counted}");
     }
     // What was set through one region holds in the other, too.

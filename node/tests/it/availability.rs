@@ -38,7 +38,8 @@ fn a_key_of_a_lost_region_fails_alone_in_its_pipeline() {
             let pipeline = ["before", "far", "after"].map(|key| format!("{command} {{k}}{key}\r\n")).concat();
             let replies = Vec::from_iter(cluster.send(na(0), &pipeline).take(3));
             assert_eq!([&replies[0], &replies[2]], [&expected; 2], "{command} after {fault}");
-            assert!(replies[1].starts_with("-CLUSTERDOWN"), "{replies:?}");
+            let code = if replies[1].ends_with("(outcome unknown)") { "-INDOUBT" } else { "-CLUSTERDOWN" };
+            assert!(replies[1].starts_with(code), "{replies:?}");
         }
     }
 }

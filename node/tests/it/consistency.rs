@@ -181,7 +181,7 @@ fn later_commands_start_while_one_waits() {
     assert!(shared.peek(&mut [0]).is_err(), "the first command is still waiting");
     shared.set_nonblocking(false).expect("set");
     let replies = Vec::from_iter(BufReader::new(shared).lines().map(|line| line.expect("a reply")).take(2));
-    assert!(replies[0].starts_with("-CLUSTERDOWN region eu "), "{replies:?}");
+    assert!(replies[0].starts_with("-INDOUBT region eu "), "{replies:?}");
     assert_eq!(replies[1], "+OK");
 }
 

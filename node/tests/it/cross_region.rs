@@ -221,14 +221,14 @@ fn a_partition_undoes_no_logout_and_stops_no_move() {
             scope.spawn(move || {
                 for attempt in ["first", "repeated"] {
                     let reply = cluster.redis_at(NA, &on_key(logout, number));
-                    assert!(reply.starts_with("-NOREPLICAS"), "{attempt} {logout}: {reply}");
+                    assert!(reply.contains("the write is durable in its own region"), "{attempt} {logout}: {reply}");
                 }
             });
         }
         scope.spawn(|| {
             let replies = replies(cluster, NA, "SELECT 1; GET idle; INCR counter; GET counter", 4);
             assert!(
-                replies[1] == "1" && replies[2..].iter().all(|reply| reply.starts_with("-NOREPLICAS")),
+                replies[1] == "1" && replies[2].starts_with("-INDOUBT") && replies[3].starts_with("-NOREPLICAS"),
                 "{replies:?}"
             );
         });

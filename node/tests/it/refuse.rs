@@ -1,7 +1,7 @@
 //! A namespace that refuses ids that were destroyed (`after_destroy = "refuse"`), in three regions: whoever ended a session, and
 //! wherever somebody begins another one under its id.
 
-use sojourn_test_kit::{cluster::Cluster, until};
+use sojourn_test_kit::{client::transient::is_unavailable, cluster::Cluster, until};
 
 /// Where the Redis port of a region's only node is, from the first port on.
 const fn port(region: u16) -> u16 {
@@ -74,7 +74,7 @@ fn while_the_region_that_knows_is_cut_off(world: &Cluster) {
     assert!(said.starts_with("-NOREPLICAS"), "it is deleted in na alone: {said}");
     for region in 1..REGIONS {
         let said = world.redis_at(port(region), "SET sess:cut new NX EX 3600");
-        assert!(said == "$-1" || said.starts_with("-CLUSTERDOWN"), "nobody else may know that it is over: {said}");
+        assert!(said == "$-1" || is_unavailable(&said), "nobody else may know that it is over: {said}");
     }
     world.dev(&["wan", "heal"]).done();
     for region in 1..REGIONS {

@@ -233,8 +233,8 @@ async fn until_run(mut ask: impl AsyncFnMut() -> String) -> (String, usize) {
         let asked = Instant::now();
         let reply = ask().await;
         let has_waited = asked.elapsed() >= REQUEST_TIMEOUT;
-        let is_in_doubt = has_waited && reply.contains("-CLUSTERDOWN");
-        let is_undone = has_waited && (reply.contains("-TRYAGAIN") || reply.contains(PAUSED));
+        let is_in_doubt = has_waited && reply.contains("(outcome unknown)");
+        let is_undone = has_waited && ["-CLUSTERDOWN", "-TRYAGAIN", PAUSED].iter().any(|it| reply.contains(it));
         if !(is_in_doubt || is_undone) || tries == TRIES {
             return (reply, in_doubt);
         }
@@ -411,7 +411,8 @@ async fn keep_their_order(region: &Region, number: usize) -> bool {
     client.send_raw(&bytes).await;
     let replies: Vec<String> = client.replies(ROUNDS * keys.len() * 3).await.iter().map(|reply| shown(reply)).collect();
     let is_late = |reply: &String| {
-        let has_no_leader = reply.starts_with("-CLUSTERDOWN") && asked.elapsed() >= REQUEST_TIMEOUT;
+        let has_no_leader =
+            (reply.starts_with("-CLUSTERDOWN") || reply.starts_with("-INDOUBT")) && asked.elapsed() >= REQUEST_TIMEOUT;
         has_no_leader || reply.starts_with(PAUSED)
     };
     if replies.iter().any(is_late) {

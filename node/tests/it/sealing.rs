@@ -95,7 +95,10 @@ async fn sealed_sessions_are_nowhere_to_be_read() {
     region.node(0).codec.key_ring().replace(Keys::parse(&other).expect("a ring"));
     let mut resp = wire::Client::connect(region.resp(0)).await;
     let error = resp.ask("GET text").await;
-    assert!(error.starts_with("-ERR") && error.contains("`second`") && error.contains("sealing.keys"), "{error}");
+    assert!(
+        error.starts_with("-READFAILED") && error.contains("`second`") && error.contains("sealing.keys"),
+        "{error}"
+    );
     resp.expect("EXISTS text", ":1").await;
     resp.expect("SELECT 1", "+OK").await;
     assert_eq!(wire::bulk(&resp.call(&[b"GET", b"open"]).await), open.as_bytes());

@@ -17,7 +17,7 @@ pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// What nodes say to requests that may be sent again when nothing answers them. That other clients keep changing a session is something
 /// else: they have to take turns.
-const FOR_NOW: [&[u8]; 2] = [b"-CLUSTERDOWN", b"-TRYAGAIN the node has"];
+const FOR_NOW: [&[u8]; 4] = [b"-CLUSTERDOWN", b"-INDOUBT shard", b"-INDOUBT region", b"-TRYAGAIN the node has"];
 
 /// The answer to a wrong login.
 pub const WRONG_PASSWORD: &str = "-WRONGPASS invalid username-password pair or user is disabled.";

@@ -12,6 +12,9 @@ const UNAVAILABLE: [&str; 4] = ["CLUSTERDOWN", "TRYAGAIN", "LOADING", "MASTERDOW
 /// The Redis error code of a write that was applied, but that too few regions have confirmed.
 const UNCONFIRMED: &str = "NOREPLICAS";
 
+/// The Redis error code of a write that is unsafe to repeat, in place of either.
+const IN_DOUBT: &str = "INDOUBT";
+
 /// Parts of error messages, for the command line and other callers that get no code.
 const MESSAGES: &[&str] = &[
     // Startup and elections. Earlier releases say "met".
@@ -56,12 +59,12 @@ fn code(error: &str) -> &str {
 
 /// Whether a Redis error, with or without its `-`, says that the server cannot serve the request at present.
 pub fn is_unavailable(error: &str) -> bool {
-    UNAVAILABLE.contains(&code(error))
+    UNAVAILABLE.contains(&code(error)) || code(error) == IN_DOUBT && !error.contains("durable in its own region")
 }
 
 /// Whether an idempotent command may be repeated after this Redis error.
 pub fn is_retryable(error: &str) -> bool {
-    is_unavailable(error) || code(error) == UNCONFIRMED
+    is_unavailable(error) || [UNCONFIRMED, IN_DOUBT].contains(&code(error))
 }
 
 /// Whether an error message names a transient cause.

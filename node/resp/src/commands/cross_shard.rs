@@ -19,7 +19,8 @@ pub async fn rename(server: Arc<Server>, rules: Rules, from: Key, to: Key, repla
     if replace {
         check_one_area(&server, &from, &to).await?;
     }
-    let renamed = match rename::rename(&server.backend, rules, from, to, replace).await? {
+    let moved = rename::rename(&server.backend, rules, from, to, replace).await;
+    let renamed = match moved.map_err(|error| Error::from(error).of_part())? {
         Outcome::Count(count) => count > 0,
         Outcome::Refused(Refusal::Missing) => return Err(error::NO_KEY),
         Outcome::Refused(Refusal::Busy) => {

@@ -79,8 +79,8 @@ async fn create_all(writer: &Writer, shards: Vec<Steps>) -> Result<bool, Error> 
     for steps in shards {
         let set = create(writer, steps, &mut created).await;
         if set != Ok(true) {
-            let taken_back = take_back(writer, created).await;
-            return set.and_then(|_taken| taken_back.map(|()| false));
+            take_back(writer, created).await.map_err(Error::of_part)?;
+            return set;
         }
     }
     Ok(true)

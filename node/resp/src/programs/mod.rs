@@ -173,7 +173,7 @@ impl Program {
         let reply = |Replied { is_error, text, steps }| {
             let own = std::mem::replace(&mut first_step, steps)..steps;
             if let Some((_, refusal)) = result.refusals.iter().find(|(step, _)| own.contains(step)) {
-                return Err(refusal.clone().into());
+                return Err(Error::from(refusal.clone()).of_part());
             }
             let mut reply = Reply::new(self.protocol);
             reply.append(&text);

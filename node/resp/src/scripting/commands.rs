@@ -230,7 +230,12 @@ impl Commands {
             self.fetch(reads.iter().filter_map(|read| read.query.key()).collect())?;
             reads.iter().map(|read| Ok(self.draft.read(&read.query))).collect()
         } else {
-            self.wait_for(server.backend.read(reads))
+            let answers = self.wait_for(server.backend.read(reads));
+            // Clients repeat a script after this error, so its earlier writes must not count.
+            if let Some(error) = answers.iter().find_map(|answer| answer.as_ref().err()) {
+                return self.refuse(Error::from(error.clone()).of_read());
+            }
+            answers
         };
         reply_from_reads(&server.stats, reply, answers.into_iter(), count, on)
     }

@@ -96,6 +96,16 @@ pub fn plan(call: &mut Call<'_>, source: Arc<Source>, only_reads: bool) -> Plann
 }
 
 impl Invocation {
+    /// The script's SHA-1.
+    pub fn sha(&self) -> &str {
+        &self.script.source.sha
+    }
+
+    /// Whether it only reads, and names keys.
+    pub fn is_lookup(&self) -> bool {
+        self.script.class() == Class::Read && !self.keys.is_empty()
+    }
+
     /// The plan to run the script by itself.
     pub fn apart(self) -> Plan {
         if !self.keys.is_empty() && self.script.source.stays_with_its_keys() {
@@ -126,7 +136,7 @@ impl Invocation {
         };
         let (reply, commands) =
             on_own_thread(server, self.script.namespace, self.script.source.has_strayed(), work).await?;
-        let (reply, (changes, messages)) = (reply?, commands.end());
+        let (reply, (changes, messages)) = (reply.map_err(Error::of_read)?, commands.end());
         if !drafting::write(&self.writer, changes).await? {
             return Ok(Attempt::InVain);
         }

@@ -77,7 +77,7 @@ impl Drafted {
     fn refuse(&mut self, step: usize, refusal: Refusal) {
         match self.tellers.get(step) {
             Some(Teller::Outcome(at)) => self.outcomes[*at] = Outcome::Refused(refusal),
-            Some(Teller::Reply(at)) => self.replies[*at] = Err(refusal.into()),
+            Some(Teller::Reply(at)) => self.replies[*at] = Err(Error::from(refusal).of_part()),
             None => {}
         }
     }

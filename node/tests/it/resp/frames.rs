@@ -157,7 +157,7 @@ async fn a_collection_takes_thousands_at_once(region: &Region) {
     }
     client.expect("HSET many:hash large @1000000", ":1").await;
     let again_and_again = format!("HMGET many:hash{}", " large".repeat(100));
-    client.expect(&again_and_again, "-ERR the reply exceeds the client output buffer limit").await;
+    client.expect(&again_and_again, "-READFAILED the reply exceeds the client output buffer limit").await;
     client.expect("DEL many:hash many:list", ":2").await;
 }
 

@@ -3,6 +3,7 @@
 mod cluster;
 mod crowds;
 mod destroyed;
+mod errors;
 mod frames;
 mod limits;
 mod listening;

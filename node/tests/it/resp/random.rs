@@ -228,8 +228,8 @@ pub async fn is_compared(mut nodes: Vec<Client>, redis: &Server, (chunks, length
 
 /// Whether it was refused after a node has looked for a leader for as long as nodes do, or because another region was too slow.
 fn is_refused(reply: &[u8], asked: Instant) -> bool {
-    reply.starts_with(b"-CLUSTERDOWN region")
-        || reply.starts_with(b"-CLUSTERDOWN") && asked.elapsed() >= REQUEST_TIMEOUT
+    let cause = reply.strip_prefix(b"-CLUSTERDOWN ").or(reply.strip_prefix(b"-INDOUBT "));
+    cause.is_some_and(|cause| cause.starts_with(b"region") || asked.elapsed() >= REQUEST_TIMEOUT)
 }
 
 async fn after_queued(client: &mut Client, length: usize) -> Vec<u8> {

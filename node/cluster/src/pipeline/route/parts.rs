@@ -5,6 +5,7 @@
 
 use super::{ShardRouter, TRY_TIMEOUT_MAX, leader_cache::KnownLeader, unanswered};
 use crate::{
+    backend::failover_wait::FailoverWait,
     backend::{Results, Unavailable},
     routing::{ForwardScope, writes::is_redirect},
     rpc::{local, request_age::RequestAge},
@@ -188,7 +189,10 @@ impl Request for Command {
 
     async fn send(Target { router, shard, age }: Target<'_>, part: &[Self]) -> Results<Outcome> {
         let results = router.write_part((shard, ForwardScope::World), part, age).await;
-        results.into_iter().map(|result| result.map_err(Unavailable::of_part)).collect()
+        // The first pass may have failed in doubt. Only Redis clients repeat a write without its request id.
+        let has_no_id = FailoverWait::current().is_some();
+        let of_part = |error: Unavailable| if has_no_id { error.after_attempt() } else { error }.of_part();
+        results.into_iter().map(|result| result.map_err(of_part)).collect()
     }
 }
 

@@ -128,3 +128,15 @@ impl ShardRouter {
         }
     }
 }
+
+impl Unavailable {
+    /// The error of a write of which an earlier attempt may have been applied. By itself, it may say that nothing was written.
+    pub(super) fn after_attempt(self) -> Self {
+        match self {
+            Self::DiskFull | Self::Overloaded { .. } | Self::Loading | Self::InUse { .. } => {
+                Self::WriteFailed { cause: crate::backend::Underlying(Box::new(self)), may_be_applied: true }
+            }
+            other => other,
+        }
+    }
+}

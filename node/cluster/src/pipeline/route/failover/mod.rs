@@ -67,7 +67,8 @@ impl ShardRouter {
             let mut outcomes = self.write_until_answered(&mut waiter, commands, age).await?;
             for (command, outcome) in commands.iter().zip(&mut outcomes) {
                 if matches!(command.op, Op::Run { .. }) && *outcome == HAS_RUN {
-                    *outcome = Box::pin(waiter.retry(|| self.recall_program(command))).await?;
+                    let recalled = Box::pin(waiter.retry(|| self.recall_program(command))).await;
+                    *outcome = recalled.map_err(Unavailable::after_attempt)?;
                 }
             }
             Ok::<_, Unavailable>(outcomes)
@@ -116,7 +117,7 @@ impl ShardRouter {
         }
         let (mut baseline, mut outcomes, mut unconfirmed) =
             ((!has_receipts).then(|| Baseline::new(waiter)), Vec::new(), None);
-        let mut sent = Cow::Borrowed(commands);
+        let (mut sent, mut is_repeated) = (Cow::Borrowed(commands), false);
         loop {
             if waiter.has_waited() {
                 self.mark_delayed(sent.to_mut());
@@ -134,7 +135,9 @@ impl ShardRouter {
                 unconfirmed = Some(error.clone());
             }
             let resolved = Box::pin(until_resolved(waiter, &mut baseline, rest, error)).await;
+            let resolved = resolved.map_err(|error| if is_repeated { error.after_attempt() } else { error });
             outcomes.extend(resolved.map_err(|error| unconfirmed.take().unwrap_or(error))?);
+            is_repeated = true;
             if outcomes.len() == commands.len() {
                 break;
             }
