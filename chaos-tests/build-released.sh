@@ -9,7 +9,7 @@ repository=$(cd "$(dirname "$0")/.." && pwd)
 mkdir -p "$1"
 directory=$(cd "$1" && pwd)
 shift
-[ $# -gt 0 ] || set -- sojourn-{bc39559,6f0fccf,c9dcabc,6ed93b8,e70ee7f} client-bc39559
+[ $# -gt 0 ] || set -- sojourn-{bc39559,6f0fccf,c9dcabc,6ed93b8,e70ee7f,8cf9988} client-bc39559
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT

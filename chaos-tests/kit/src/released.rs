@@ -23,6 +23,9 @@ pub const FOURTH: &str = "6ed93b8";
 /// The commit of the fifth release, 0.5.0.
 pub const FIFTH: &str = "e70ee7f";
 
+/// The commit of the sixth release, 0.6.0.
+pub const SIXTH: &str = "8cf9988";
+
 const VARIABLE: &str = "SOJOURN_RELEASED";
 
 const NOT_CONFIGURED: &str =

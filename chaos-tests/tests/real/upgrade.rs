@@ -37,6 +37,12 @@ fn users_do_not_notice_an_upgrade_from_the_fourth_release() -> anyhow::Result<()
 }
 
 #[test]
+#[ignore = "not the latest release: run by .ci/full"]
 fn users_do_not_notice_an_upgrade_from_the_fifth_release() -> anyhow::Result<()> {
     upgrade_from(released::FIFTH)
+}
+
+#[test]
+fn users_do_not_notice_an_upgrade_from_the_sixth_release() -> anyhow::Result<()> {
+    upgrade_from(released::SIXTH)
 }

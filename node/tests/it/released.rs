@@ -39,6 +39,9 @@ const FOURTH_RELEASE_DAY_MS: u64 = 1_798_722_000_000;
 /// 2027-01-02, 6:00 UTC: the same for the data of `e70ee7f`.
 const FIFTH_RELEASE_DAY_MS: u64 = 1_798_869_600_000;
 
+/// 2027-01-04, 21:00 UTC: the same for the data of `8cf9988`.
+const SIXTH_RELEASE_DAY_MS: u64 = 1_799_096_400_000;
+
 /// How long a world may take to answer one question before that is asked again.
 const TRY_MAX: Duration = Duration::from_secs(20);
 
@@ -170,6 +173,15 @@ async fn assert_has(layout: &Layout, expected: &BTreeMap<String, Value>) {
                 .await;
                 continue;
             }
+            if kind == "devices" {
+                // A listing reads the region's own replicas, which a restore fills asynchronously.
+                until_ok(async || match look(connection, kind, key).await {
+                    Ok(found) if found == *wanted => Ok(()),
+                    found => Err(format!("{what} through {region_name}: {found:?} instead of {wanted}")),
+                })
+                .await;
+                continue;
+            }
             let mut connection = connection.clone();
             let check = async move {
                 let found = find(&mut connection, kind, key).await;
@@ -239,6 +251,10 @@ async fn look(connection: &mut MultiplexedConnection, kind: &str, key: &str) -> 
             let members: Vec<(String, f64)> = connection.zrange_withscores(key, 0, -1).await?;
             return Ok(json!(members.into_iter().collect::<BTreeMap<_, _>>()));
         }
+        "devices" => {
+            let sessions: Vec<redis::Value> = redis::cmd("SOJOURN.SESSIONS").arg(key).query_async(connection).await?;
+            return Ok(json!(sessions.len()));
+        }
         "login" => {
             return redis::cmd("AUTH").arg(key).arg("secret").query_async::<String>(connection).await.map(Value::from);
         }
@@ -295,6 +311,12 @@ async fn clusters_of_the_fifth_release_open_whole() {
 }
 
 #[tokio::test]
+async fn clusters_of_the_sixth_release_open_whole() {
+    opens("8cf9988-stopped", env::<SIXTH_RELEASE_DAY_MS>).await;
+    opens("8cf9988-killed", env::<SIXTH_RELEASE_DAY_MS>).await;
+}
+
+#[tokio::test]
 async fn backups_of_the_third_release_restore_whole() {
     restores(released::THIRD, env::<THIRD_RELEASE_DAY_MS>).await;
 }
@@ -307,6 +329,11 @@ async fn backups_of_the_fourth_release_restore_whole() {
 #[tokio::test]
 async fn backups_of_the_fifth_release_restore_whole() {
     restores(released::FIFTH, env::<FIFTH_RELEASE_DAY_MS>).await;
+}
+
+#[tokio::test]
+async fn backups_of_the_sixth_release_restore_whole() {
+    restores(released::SIXTH, env::<SIXTH_RELEASE_DAY_MS>).await;
 }
 
 /// There is one backup of `COMMIT-stopped` for each area, and each is restored through a node of its area.
