@@ -86,10 +86,14 @@ impl ControlMember {
     }
 
     /// When this node first saw that no lease is granted under earlier terms than those of `state`; `None` if some may be.
+    ///
+    /// Every replica calls this for the states that it applies, so that a new leader does not start the wait for older leases again.
+    /// That is safe because the state is committed: whoever sees the seal sees it after the last such lease was granted.
     pub(super) fn sealed_ms(&self, state: &ControlState) -> Option<u64> {
         let since = state.grantors.unsealed.is_empty().then_some(state.grantors.since)?;
         let mut sealed = self.sealed.lock();
-        if sealed.0 != since {
+        // A caller with an outdated state must not reset the time. A later seal implies its own.
+        if sealed.0 < since {
             *sealed = (since, self.now_ms());
         }
         Some(sealed.1)

@@ -132,6 +132,7 @@ impl Controller for MetadataPublisher {
         let Some(group) = self.group.upgrade() else { return Ok(Next::Done) };
         let (member, state) = (&self.member, self.applied.latest());
         member.seen.lock().note(&state, &group.figures().voters, member.now_ms());
+        member.sealed_ms(&state);
         member.known.learn(state, member.mark());
         Ok(Next::Scheduled)
     }

@@ -99,6 +99,22 @@ async fn a_shorter_lease_takes_effect_once_the_longer_ones_have_ended() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_new_control_leader_waits_for_older_leases_only_as_long_as_they_last() {
+    for (older_ms, expected) in [(3_001, seconds(3)..seconds(5)), (12_000, seconds(10)..seconds(14))] {
+        let world = World::complete(37, 1).await;
+        for (lease_ms, wait_ms) in [(older_ms, 15_000), (3_000, 1_500)] {
+            let change = ControlCommand::SetFailover { mode: world.failover, lease_ms };
+            world.control(1).propose(change).await.expect("agreed");
+            tokio::time::sleep(Duration::from_millis(wait_ms)).await;
+        }
+        let victim = world.leading_region();
+        world.silence(victim, true);
+        let took = world.watch_failover(victim, seconds(20)).await.expect("a failover");
+        assert!(expected.contains(&took), "{took:?} after a lease of {older_ms} ms");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_frozen_node_of_another_region_is_waited_for_briefly_and_once() {
     let world = World::complete(36, 3).await;
     let (client, eu) = (world.running[&1].node.host.region_client().expect("connected"), RegionId(1));
