@@ -330,12 +330,13 @@ impl Running {
         if let Some(reload) = geo_reload {
             node.controllers.group().spawn(reload);
         }
+        let defaults = sojourn_core::region::NamespaceDefaults::NEW_CLUSTER;
         let founding = ControlOptions {
             failover: config.other_regions.failover,
             lease_ms: config.other_regions.lease_ms,
             automatic_failback: true,
-            rehoming: true,
-            consistency: sojourn_core::policy::Consistency::Strong,
+            rehoming: defaults.rehoming,
+            consistency: defaults.consistency,
         };
         let control = gate.as_ref().zip(region_directory.as_ref());
         let control = control.map(|(gate, region_directory)| gate.control(&node, region_directory, founding));

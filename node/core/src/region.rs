@@ -10,7 +10,7 @@ mod users;
 pub use crate::policy::{DEFAULT_NAMESPACE, DEFAULT_NAMESPACE_NAME};
 pub use growth::SHARDS_MAX;
 pub use mint_keys::{KeyStep, OtherKey, SaidKeys};
-pub use namespaces::{Adopted, Contradiction};
+pub use namespaces::{Adopted, Contradiction, NamespaceDefaults};
 pub use slots::{SLOT_MOVES_MAX, SlotMoves, WantedMove};
 
 use crate::{
@@ -103,6 +103,8 @@ pub struct RegionState {
     pub zones: Zones,
     /// Added shards that have not elected a leader yet. Their placement is fixed, so that all their nodes bootstrap the same group.
     pub forming: BTreeSet<ShardId>,
+    /// What its namespaces begin with while it is the only region.
+    pub defaults: NamespaceDefaults,
 }
 
 /// The node that votes for its region in the world's control group.
@@ -160,6 +162,7 @@ impl Default for RegionState {
             serves_in_isolation: false,
             zones: Zones::default(),
             forming: BTreeSet::new(),
+            defaults: NamespaceDefaults::default(),
         }
     }
 }
@@ -185,6 +188,8 @@ pub enum RegionCommand {
         replicas: u32,
         /// The founding members, with numbers assigned by the caller.
         members: Vec<Member>,
+        /// See [`RegionState::defaults`].
+        defaults: NamespaceDefaults,
     },
     /// Adds a node, or returns the number of the member with this disk. Without a disk, reserves a number for the
     /// node that joins with this name.
@@ -512,7 +517,17 @@ impl RegionState {
 
     fn change(&mut self, command: RegionCommand) -> Result<RegionOutcome, RegionRefusal> {
         match command {
-            RegionCommand::Found { world, region, name, mint_key, shard_count, spread, replicas, members } => {
+            RegionCommand::Found {
+                world,
+                region,
+                name,
+                mint_key,
+                shard_count,
+                spread,
+                replicas,
+                members,
+                defaults,
+            } => {
                 if self.world != 0 {
                     return Err(RegionRefusal::Founded { name: self.name.clone() });
                 }
@@ -526,6 +541,7 @@ impl RegionState {
                 self.replicas = replicas;
                 self.placement = placement::found(&self.members, (0..shard_count).map(ShardId), replicas);
                 self.as_founded = self.placement.keys().copied().collect();
+                self.set_defaults(defaults);
             }
             RegionCommand::AddMember { name, addresses, disk } => return self.add_member(name, addresses, disk),
             RegionCommand::AdmitMember { id, disk } => {

@@ -4,9 +4,9 @@ use super::{namespaces, remedy, witness, zones};
 use serde::Serialize;
 use sojourn_admin::{
     Seen, SeenRegion,
-    api::{Member, Regions},
+    api::{LogoutRisk, Member, Regions},
 };
-use sojourn_core::{control::AUTOMATIC_REGIONS_MIN, lease::LEASE_MS_DEFAULT, policy::Consistency};
+use sojourn_core::{control::AUTOMATIC_REGIONS_MIN, lease::LEASE_MS_DEFAULT};
 use sojourn_gateway::notation::show_duration;
 
 /// What a cluster survives, and the settings that bear on it.
@@ -139,7 +139,9 @@ fn notes(asked: &SeenRegion, world: &Regions) -> Vec<Note> {
         if world.failover != "automatic" {
             let sites = if world.witness.is_some() { "a witness".to_owned() } else { format!("{regions} regions") };
             note(
-                &format!("Failover is manual. With {sites} it can be automatic."),
+                &format!(
+                    "Failover is manual, so the loss of a region can undo logouts. With {sites} it can be automatic."
+                ),
                 "region policy --failover automatic",
             );
         }
@@ -154,14 +156,12 @@ fn notes(asked: &SeenRegion, world: &Regions) -> Vec<Note> {
             note("Failback is manual. New clusters fail back automatically.", "region policy --failback automatic");
         }
     }
-    // New namespaces inherit the consistency of this one.
-    let default = asked.namespaces.iter().flatten().find(|namespace| namespace.namespace == "default");
-    if regions > 1 && default.is_some_and(|namespace| namespaces::policy(namespace).consistency == Consistency::Bounded)
-    {
-        note(
-            "The default consistency is `bounded`, so a failover can undo a logout. New clusters use `strong`.",
-            "namespace set default --consistency strong",
-        );
+    for namespace in asked.namespaces.iter().flatten().filter(|_| regions > 1) {
+        if let Some(LogoutRisk { text, arguments }) =
+            LogoutRisk::of(&namespace.namespace, &namespaces::policy(namespace))
+        {
+            note(&text, &arguments);
+        }
     }
     notes
 }
@@ -187,6 +187,27 @@ mod tests {
         }
         healthy::stop(&mut seen, "na-1");
         assert_eq!(verdicts(&seen), [No, No, Yes]);
+    }
+
+    #[test]
+    fn each_namespace_whose_logouts_can_be_undone_is_noted_with_its_command() {
+        for (consistency, logout_ack, ack, flags) in [
+            ("strong", "geo", "local", None),
+            ("local", "geo", "local", None),
+            ("bounded", "geo", "geo", None),
+            ("bounded", "geo", "local", Some("--consistency strong")),
+            ("local", "local", "local", Some("--logout-ack geo")),
+            ("bounded", "local", "local", Some("--consistency strong --logout-ack geo")),
+        ] {
+            let mut seen = healthy::world();
+            let settings = [("consistency", consistency), ("logout_ack", logout_ack), ("ack", ack)];
+            for shop in seen.regions.iter_mut().flat_map(|region| region.namespaces.iter_mut().flatten()) {
+                shop.settings.extend(settings.map(|(name, value)| (name.to_owned(), value.to_owned())));
+            }
+            let noted = assess(&seen).notes.into_iter().find(|note| note.text.starts_with("Namespace shop"));
+            let wanted = flags.map(|flags| format!("sojourn namespace set shop {flags} --node 10.0.0.1:7402"));
+            assert_eq!(noted.map(|note| note.command), wanted, "{settings:?}");
+        }
     }
 
     #[test]

@@ -1,9 +1,9 @@
-//! A region is added to a running cluster, and another one is retired.
+//! A cluster grows from one region, a region is added to a running cluster, and another one is retired.
 
 use sojourn_test_kit::{
     client::cli::entry,
     cluster::{Cluster, Spec, eu, na},
-    http_get, until,
+    http_get, released, until, until_found,
 };
 
 const APAC: u16 = 200 + na(0);
@@ -78,5 +78,95 @@ fn namespaces_that_are_configured_during_the_bootstrap_get_its_defaults() -> any
             });
         }
     });
+    Ok(())
+}
+
+/// Lists the first `count` regions in the configuration of na.
+fn list_regions(cluster: &mut Cluster, count: usize) {
+    let listed = cluster.regions()[..count].iter().map(|region| format!("{}={}", region.name(), region.first().peers));
+    let listed = Vec::from_iter(listed).join(",");
+    cluster.regions_mut()[0].configure(0, "world.regions", &listed);
+}
+
+/// Starts na alone with `program`, and gives it the namespaces default, shop and db2.
+fn start_alone(regions: &str, program: &std::path::Path) -> anyhow::Result<Cluster> {
+    let mut cluster = Cluster::prepare(&crate::spec_with_defaults(regions, 1))?;
+    list_regions(&mut cluster, 1);
+    let region = &mut cluster.regions_mut()[0];
+    region.set_program(0, program);
+    region.start_node(0)?;
+    region.wait_ready()?;
+    cluster.done(&["namespace", "set", "default", "--framework", "express"]);
+    cluster.done(&["namespace", "create", "shop", "--db", "1", "--framework", "django"]);
+    assert_eq!(cluster.served_at(na(0), "SELECT 2"), "+OK");
+    Ok(cluster)
+}
+
+fn grow(cluster: &mut Cluster) -> anyhow::Result<()> {
+    cluster.regions_mut()[0].shut_down(0)?;
+    list_regions(cluster, cluster.regions().len());
+    cluster.start_all()
+}
+
+/// The commands with which `doctor` would protect logouts.
+fn advised(cluster: &Cluster) -> Vec<String> {
+    let shown = cluster.shown_at(na(0) + 1, &["doctor"]);
+    let commands = shown["notes"].as_array().expect("notes").iter().filter_map(|note| note["command"].as_str());
+    commands.filter(|command| command.contains("namespace set")).map(str::to_owned).collect()
+}
+
+#[test]
+fn a_cluster_that_grows_from_one_region_has_the_defaults_of_a_new_one() -> anyhow::Result<()> {
+    let mut cluster = start_alone("na,eu,apac", crate::program().as_ref())?;
+    grow(&mut cluster)?;
+    let shown = |name| cluster.shown_at(eu(0) + 1, &["namespace", "show", name])["settings"].clone();
+    until("eu has the namespaces of na", || shown("default")["fields"] == "auto" && shown("db2").is_object());
+    cluster.done_at(eu(0) + 1, &["namespace", "create", "later"]);
+    for name in ["default", "shop", "db2", "later"] {
+        let settings = until_found(name, || shown(name), |settings| settings.is_object());
+        assert_eq!(
+            ["consistency", "logout_ack", "travel"].map(|name| &settings[name]),
+            ["strong", "geo", "true"],
+            "{name}"
+        );
+    }
+    let regions = cluster.get("/v1/regions");
+    assert!(regions["failover"] == "automatic" && regions["automatic_failback"] == true, "{regions}");
+    assert_eq!(regions["lease_ms"], sojourn_core::lease::LEASE_MS_DEFAULT);
+    assert_eq!(advised(&cluster), [""; 0]);
+
+    assert_eq!(cluster.served_at(na(0), "SET session v EX 3600"), "+OK");
+    cluster.regions_mut()[1..].iter_mut().try_for_each(|region| region.kill(0))?;
+    let reply = cluster.redis_at(na(0), "DEL session");
+    assert!(reply.starts_with('-'), "a logout that only na has was acknowledged: {reply}");
+    Ok(())
+}
+
+#[test]
+fn an_upgraded_region_keeps_its_settings_and_is_told_which_logouts_are_at_risk() -> anyhow::Result<()> {
+    if !released::are_available() {
+        return Ok(());
+    }
+    let scratch = tempfile::tempdir()?;
+    let mut cluster = start_alone("na,eu", &released::sojourn(released::SIXTH, scratch.path())?)?;
+    let region = &mut cluster.regions_mut()[0];
+    region.shut_down(0)?;
+    region.set_program(0, crate::program().as_ref());
+    region.start_node(0)?;
+    region.wait_ready()?;
+    cluster.done(&["cluster", "upgrade", "finalize"]);
+    let fixes = ["default", "shop", "db2"].map(|name| format!("sojourn namespace set {name} --consistency strong"));
+    let fixes = fixes.each_ref().map(String::as_str);
+    let add = ["region", "add", "apac", "127.0.0.1:1", "--dry-run"];
+    cluster.run(&add).reports(1, &fixes);
+
+    grow(&mut cluster)?;
+    until_found("the cluster has bootstrapped", || cluster.run(&add), |said| said.code == 0).prints(0, &fixes);
+    let commands = advised(&cluster);
+    assert_eq!(commands.len(), 3, "{commands:?}");
+    for command in commands {
+        until_found(&command, || cluster.paste(&command, scratch.path()), |said| said.code == 0);
+    }
+    assert_eq!(advised(&cluster), [""; 0]);
     Ok(())
 }

@@ -15,8 +15,8 @@ use sojourn_core::{
     },
     rebalancing::Rebalancing,
     region::{
-        Addresses, Adopted, Delegate, ErasurePass, ErasureStage, Member, OtherKey, RegionCommand, RegionOutcome,
-        RegionRefusal, RegionState, SlotMoves, WantedMove,
+        Addresses, Adopted, Delegate, ErasurePass, ErasureStage, Member, NamespaceDefaults, OtherKey, RegionCommand,
+        RegionOutcome, RegionRefusal, RegionState, SlotMoves, WantedMove,
     },
     zones::Zones,
 };
@@ -206,10 +206,12 @@ wire_struct!(RegionState {
     @14 serves_in_isolation,
     @14 zones,
     @14 forming,
+    @15 defaults,
     // Has to stay last: `OtherKey::None` has no bytes.
     @7 other_key,
 });
 wire_struct!(Zones { by_node });
+wire_struct!(NamespaceDefaults { consistency, rehoming });
 wire_enum!(ErasureStage { 0 => Records, 1 => Files });
 wire_struct!(ErasurePass { digest, began_at });
 wire_struct!(SlotMoves { last, changes, wanted });
@@ -218,7 +220,7 @@ wire_struct!(Adopted { version, versions, dropped, @6 users });
 wire_struct!(Delegate { voter, mark });
 
 wire_enum!(RegionCommand {
-    0 => Found { world, region, name, mint_key, shard_count, spread, replicas, members },
+    0 => Found { world, region, name, mint_key, shard_count, spread, replicas, members, @15 defaults },
     1 => AddMember { name, addresses, disk },
     2 => MoveMember { id, addresses },
     3 => DrainMember { id, draining },

@@ -170,6 +170,7 @@ fn region_state_survives_and_cuts_are_noticed() {
         spread: 2,
         replicas: 3,
         members: vec![member],
+        defaults: Default::default(),
     };
     holds(&found);
     let mut state = RegionState::default();
@@ -185,6 +186,8 @@ fn region_state_survives_and_cuts_are_noticed() {
     state.apply(RegionCommand::AdoptNamespaces { version: 9, namespaces: world.namespaces });
     holds(&state);
     holds(&RegionCommand::ForgetNamespace { id: NamespaceId(1) });
+    let lone = RegionState { defaults: sojourn_core::region::NamespaceDefaults::NEW_CLUSTER, ..state.clone() };
+    assert_eq!(decode_all::<RegionState>(&encode(&lone)), Ok(lone));
     state.apply(RegionCommand::SetIndexedPaths { paths: [(NamespaceId(0), "user".to_owned())].into() });
     holds(&state);
     let [signing, next] = [9, 8].map(|byte| MintKey::new([byte; 32]));

@@ -63,6 +63,7 @@ fn region() -> RegionState {
             spread: 1,
             replicas: 1,
             members: vec![member],
+            defaults: Default::default(),
         },
         RegionCommand::SetNamespace { name: "default".to_owned(), policy: opaque },
         RegionCommand::CreateNamespace { name: "json".to_owned(), policy: json },

@@ -42,6 +42,13 @@ impl HttpError {
     pub fn new(status: StatusCode, error: &str, mend: &str) -> Self {
         Self { status, problem: Problem { error: error.to_owned(), mend: mend.to_owned() } }
     }
+
+    /// The same with these sentences after its advice, each in a line of its own.
+    #[must_use]
+    pub fn with_notes(mut self, notes: &[String]) -> Self {
+        notes.iter().for_each(|note| self.problem.mend.extend(["\n", note]));
+        self
+    }
 }
 
 impl IntoResponse for HttpError {

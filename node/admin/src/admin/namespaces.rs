@@ -28,7 +28,7 @@ pub async fn create(node: Node, Body(body): Body<Create>) -> Answer<Created> {
     tracing::info!(target: "audit", namespace = name, "creating namespace");
     node.admin.operator.until_cluster_defaults().await?;
     let consistency = node.namespace(DEFAULT_NAMESPACE_NAME)?.policy.consistency;
-    let travel = node.world().is_some_and(|world| world.rehomes_by_default);
+    let travel = node.world().map_or(node.backend.region().defaults.rehoming, |world| world.rehomes_by_default);
     let policy = changed(Policy { consistency, travel, ..Policy::default() }, &settings, password_hash)?;
     free_database(&node, &name, &policy).await?;
     match agree(&node, RegionCommand::CreateNamespace { name, policy }).await? {

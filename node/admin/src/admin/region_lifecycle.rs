@@ -4,7 +4,7 @@ use super::{
     Answer, Body, HttpError, Node,
     control::{check_drainable, explained, named, propose, require_format, require_format_13, world},
 };
-use crate::api::{AddRegion, Done, Draining, RegionChange, RegionName};
+use crate::api::{AddRegion, Done, Draining, LogoutRisk, RegionChange, RegionName};
 use axum::{Json, http::StatusCode};
 use sojourn_cluster::control::NotAgreed;
 use sojourn_consensus::peers::RemoteRoster;
@@ -23,14 +23,26 @@ pub async fn add(node: Node, Body(new): Body<AddRegion>) -> Answer<Done> {
 }
 
 pub async fn plan_addition(node: Node, Body(new): Body<AddRegion>) -> Answer<RegionChange> {
-    let ((control, state), id, name) = (world(&node)?, RegionId(new.number), &new.region);
-    if let ControlOutcome::Refused(refusal) = ControlState::clone(&state).apply(admission(&node, &new)?) {
+    let region = node.backend.region();
+    let risks = region.namespaces.values().filter_map(|namespace| LogoutRisk::of(&namespace.name, &namespace.policy));
+    let risks =
+        Vec::from_iter(risks.map(|LogoutRisk { text, arguments }| format!("{text} Run `sojourn {arguments}`.")));
+    // A single region grows by its configuration, so the refusal is all that its operator sees of this command.
+    world(&node).map_err(|error| error.with_notes(&risks))?;
+    let mut change = addition(&node, &new).await?;
+    change.notes.extend(risks);
+    Ok(change)
+}
+
+async fn addition(node: &Node, new: &AddRegion) -> Answer<RegionChange> {
+    let ((control, state), id, name) = (world(node)?, RegionId(new.number), &new.region);
+    if let ControlOutcome::Refused(refusal) = ControlState::clone(&state).apply(admission(node, new)?) {
         return Err(explained(NotAgreed::Refused(refusal), &state));
     }
     if new.witness {
         let is_its = |node: &NodeId| RemoteRoster::region_of(*node) == Some(id);
         let answers = control.view().await.figures.is_some_and(|figures| !figures.silent_voters.iter().any(is_its));
-        return Ok(witness_addition(&state, &new, answers));
+        return Ok(witness_addition(&state, new, answers));
     }
     let (has_joined, is_manual) = (state.regions.contains_key(&id), state.failover.mode == FailoverMode::Operator);
     let steps = [
@@ -46,7 +58,7 @@ pub async fn plan_addition(node: Node, Body(new): Body<AddRegion>) -> Answer<Reg
     let notes = [
         (format!("Add {name} to `world.regions` on every node at the next configuration change."), true),
         (format!("Assign {name} to an area with `sojourn region areas set`."), !state.residency.areas.is_empty()),
-        ("Three regions allow `sojourn region policy --failover automatic`.".to_owned(), is_manual && becomes_third),
+        ("Three regions allow `sojourn region policy --failover automatic`. Until then, the loss of a region can undo logouts.".to_owned(), is_manual && becomes_third),
     ];
     Ok(change(&steps, &notes))
 }

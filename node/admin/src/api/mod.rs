@@ -14,6 +14,7 @@ mod home_choice;
 mod identity;
 mod incident;
 mod keys;
+mod logout_risk;
 mod migration;
 mod namespace;
 mod readiness;
@@ -45,6 +46,7 @@ pub(crate) use identity::fingerprints;
 pub use identity::{ClusterIdentity, ClusterMatch};
 pub use incident::{Incident, KeepServing};
 pub use keys::{SealingKey, SealingKeys};
+pub use logout_risk::LogoutRisk;
 pub use migration::{
     AdvanceMigration, AdvanceWait, BeginMigration, CheckStore, CheckedFor, ListUnreadable, MigrationList,
     PauseMigration, RollBack, VerifyMigration,

@@ -23,7 +23,7 @@ use sojourn_consensus::{peers::Enquiry, raft::encode_change};
 use sojourn_core::{
     NodeId, RegionId,
     minted_ids::{MINT_KEY_BYTES, MintKey},
-    region::{Member, RegionCommand},
+    region::{Member, NamespaceDefaults, RegionCommand},
 };
 use sojourn_proto::wire::{decode_all, encode};
 use sojourn_storage::env::Env;
@@ -148,6 +148,12 @@ impl Controller for Bootstrap {
                 spread: options.spread,
                 replicas: options.replicas,
                 members: options.founders.clone(),
+                // With other regions, the control group has the defaults.
+                defaults: if options.has_neighbours {
+                    NamespaceDefaults::default()
+                } else {
+                    NamespaceDefaults::NEW_CLUSTER
+                },
             };
             // The agreed state shows whether this succeeded. A region that is founded now begins with the version of this build.
             if let Ok(found) = encode_change(self.host.written().now(), &found) {

@@ -11,7 +11,7 @@ use super::{RegionCommand, RegionOutcome, RegionRefusal, RegionState};
 use crate::{
     control::{ControlCommand, ControlOutcome, ControlState, WorldNamespace},
     ids::NamespaceId,
-    policy::{self, DEFAULT_NAMESPACE, Namespace, Policy, default_namespace},
+    policy::{self, Consistency, DEFAULT_NAMESPACE, Namespace, Policy, default_namespace},
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,6 +27,27 @@ pub struct Adopted {
     pub dropped: BTreeSet<NamespaceId>,
     /// The version of the world's state whose users were adopted last; 0 for none.
     pub users: u64,
+}
+
+/// The settings that namespaces begin with, as far as they depend on the release that bootstrapped the cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct NamespaceDefaults {
+    /// The consistency of the default namespace, which others inherit.
+    pub consistency: Consistency,
+    /// See [`Policy::travel`].
+    pub rehoming: bool,
+}
+
+impl NamespaceDefaults {
+    /// Those of a cluster that this release bootstraps. Neither has an effect until there is a second region.
+    pub const NEW_CLUSTER: Self = Self { consistency: Consistency::Strong, rehoming: true };
+
+    /// The default namespace before anybody has changed it.
+    fn default_namespace(self) -> Namespace {
+        let mut namespace = default_namespace();
+        (namespace.policy.consistency, namespace.policy.travel) = (self.consistency, self.rehoming);
+        namespace
+    }
 }
 
 /// Why a namespace in this region differs from the world's.
@@ -67,6 +88,18 @@ pub enum Contradiction {
 }
 
 impl RegionState {
+    pub(super) fn set_defaults(&mut self, defaults: NamespaceDefaults) {
+        if self.namespaces.get(&DEFAULT_NAMESPACE).is_some_and(|default| self.is_untouched(default)) {
+            self.namespaces.insert(DEFAULT_NAMESPACE, defaults.default_namespace());
+        }
+        self.defaults = defaults;
+    }
+
+    /// Whether this is the default namespace with no setting that an operator chose, so that the cluster's may replace it.
+    fn is_untouched(&self, namespace: &Namespace) -> bool {
+        *namespace == self.defaults.default_namespace()
+    }
+
     pub(super) fn create_namespace(&mut self, name: String, policy: Policy) -> Result<RegionOutcome, RegionRefusal> {
         if !policy::is_namespace_name(&name) {
             return Err(RegionRefusal::BadNamespaceName(name));
@@ -126,7 +159,7 @@ impl RegionState {
             Some(known) => known >= theirs.version,
             // The region had a namespace with the same number and name before: an operator has to decide which
             // settings apply.
-            None => *ours != default_namespace(),
+            None => !self.is_untouched(ours),
         });
         if !keeps {
             self.namespaces.insert(theirs.id, theirs.local());
@@ -163,7 +196,7 @@ impl RegionState {
         let bring = |own: &Namespace| match world.namespaces.get(&own.id) {
             None => Some(ControlCommand::BringNamespace { namespace: Box::new(own.clone()) }),
             // The default namespace, if nobody in the world has changed it yet.
-            Some(theirs) if theirs.version == 0 && theirs.policy != own.policy && *own != default_namespace() => {
+            Some(theirs) if theirs.version == 0 && theirs.policy != own.policy && !self.is_untouched(own) => {
                 let policy = own.policy.clone();
                 let (name, over) = (own.name.clone(), Some(theirs.version));
                 Some(ControlCommand::SetNamespace { name, over, policy: Box::new(policy) })

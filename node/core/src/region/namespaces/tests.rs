@@ -67,6 +67,29 @@ fn a_region_has_what_the_world_has_and_destroys_what_it_drops() {
 }
 
 #[test]
+fn a_lone_regions_defaults_yield_to_the_clusters_but_chosen_settings_do_not() {
+    let lone = || {
+        let mut region = RegionState::default();
+        region.set_defaults(NamespaceDefaults::NEW_CLUSTER);
+        region
+    };
+    let default = |region: &RegionState| region.namespaces[&DEFAULT_NAMESPACE].policy.clone();
+    assert!(default(&lone()).confirms_logouts() && default(&lone()).travel);
+
+    let (mut region, mut older) = (lone(), world(0));
+    settle(&mut region, &mut older);
+    assert_eq!(default(&region), older.namespaces[&DEFAULT_NAMESPACE].policy);
+    assert!(!default(&region).confirms_logouts(), "an existing cluster keeps its settings");
+
+    let (mut region, mut grown, chosen) = (lone(), ControlState::default(), default(&RegionState::default()));
+    let NamespaceDefaults { consistency, rehoming } = NamespaceDefaults::NEW_CLUSTER;
+    grown.apply(ControlCommand::Found { world: 7, consistency, rehoming });
+    region.apply(RegionCommand::SetNamespace { name: "default".into(), policy: chosen.clone() });
+    settle(&mut region, &mut grown);
+    assert_eq!((&default(&region), &grown.namespaces[&DEFAULT_NAMESPACE].policy), (&chosen, &chosen));
+}
+
+#[test]
 fn what_comes_late_or_again_changes_nothing() {
     let (mut region, mut world) = (region(&[]), world(0));
     create(&mut world, "shop", policy(1));
