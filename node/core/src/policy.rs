@@ -48,6 +48,20 @@ pub struct LoginLimits {
     pub sessions_per_user: u64,
 }
 
+/// The values at the user's path that mean a visitor who has not logged in, such as `0`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GuestIds {
+    /// As text, so `0` stands for the integer and for the string.
+    pub ids: Vec<String>,
+}
+
+impl GuestIds {
+    /// Whether `user` is one of them.
+    pub fn contains(&self, user: &[u8]) -> bool {
+        self.ids.iter().any(|id| id.as_bytes() == user)
+    }
+}
+
 /// Where sessions may be read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Reads {
@@ -241,6 +255,8 @@ pub struct Policy {
     pub former_touch_intervals: Vec<(Stamp, Option<u64>)>,
     /// How long logins last, and how many a user may have.
     pub login_limits: LoginLimits,
+    /// The values at `user_path` that name no user.
+    pub guest_ids: GuestIds,
 }
 
 const MINUTE_MS: u64 = 60_000;
@@ -290,6 +306,7 @@ impl Default for Policy {
             logout_ack: LogoutAck::default(),
             former_touch_intervals: Vec::new(),
             login_limits: LoginLimits::default(),
+            guest_ids: GuestIds::default(),
         }
     }
 }

@@ -3,7 +3,7 @@
 use sojourn_client::{Client, MemoryStore, NewSession, SessionId};
 use sojourn_test_kit::{
     cluster::{Cluster, eu, na},
-    until, until_found,
+    released, until, until_found,
 };
 
 /// The Redis port of the third region.
@@ -101,4 +101,62 @@ fn limits_and_logouts_reach_other_regions_and_areas() {
     // The browser comes back in another area, and gets a session for the login form.
     expect(cluster, eu(0), &[("SET c token|i:1; EX 3600", "+OK")]);
     expect(cluster, APAC, &[(&save("c", 7), "$-1")]);
+}
+
+/// Saves three sessions for each of these serialized values of `user_id`.
+fn save_three(cluster: &Cluster, name: &str, values: &[&str]) {
+    for value in values {
+        cluster.all(na(0), 3, &format!("SET {name}:{value}{{}} user_id|{value} EX 3600"), "+OK");
+    }
+}
+
+/// Waits until a limit of one session has been applied to a user who logs in now, and so to all who did before.
+fn await_limit(cluster: &Cluster, user: u32) {
+    save_three(cluster, "user", &[&format!("i:{user};")]);
+    until("the limit is applied", || cluster.served_at(na(0), &format!("SOJOURN.SESSIONS {user}")) == "*1");
+}
+
+#[test]
+fn the_session_limit_leaves_visitors_alone() {
+    let cluster = &crate::spec("na", 1).serve();
+    cluster.done(&["namespace", "set", "default", "--framework", "php"]);
+    save_three(cluster, "indexed", &["i:0;"]);
+    cluster.set_default(&[("guest_ids", "0,guest"), ("max_sessions_per_user", "1")]);
+    save_three(cluster, "visitor", &["b:0;", "b:1;", "N;", "i:0;"]);
+    await_limit(cluster, 7);
+    await_limit(cluster, 8);
+    expect(cluster, na(0), &[("DBSIZE", ":17"), ("SOJOURN.SESSIONS false", "*0"), ("SOJOURN.SESSIONS 0", "*3")]);
+
+    // A revocation has to find the sessions of an id that turns out to be a user's.
+    cluster.set_default(&[("guest_ids", ""), ("max_sessions_per_user", "none")]);
+    until("they are indexed", || cluster.served_at(na(0), "SOJOURN.SESSIONS 0") == "*6");
+}
+
+#[test]
+fn visitors_whom_an_earlier_release_took_for_a_user_survive_the_upgrade() -> anyhow::Result<()> {
+    if !released::are_available() {
+        return Ok(());
+    }
+    let scratch = tempfile::tempdir()?;
+    let mut cluster = crate::spec("na", 1).program(released::sojourn(released::SIXTH, scratch.path())?).serve();
+    cluster.done(&["namespace", "set", "default", "--framework", "php"]);
+    save_three(&cluster, "visitor", &["b:0;"]);
+    expect(&cluster, na(0), &[("SOJOURN.SESSIONS false", "*3")]);
+    let region = &mut cluster.regions_mut()[0];
+    region.shut_down(0)?;
+    region.set_program(0, crate::program().as_ref());
+    region.start_node(0)?;
+    region.wait_ready()?;
+
+    cluster.set_default(&[("max_sessions_per_user", "1")]);
+    await_limit(&cluster, 7);
+    await_limit(&cluster, 8);
+    expect(&cluster, na(0), &[("SOJOURN.SESSIONS false", "*3")]);
+    save_three(&cluster, "visitor", &["b:0;"]);
+    expect(&cluster, na(0), &[("SOJOURN.SESSIONS false", "*0"), ("DBSIZE", ":5")]);
+
+    cluster.run(&["namespace", "set", "default", "--guest-ids", "0"]).reports(1, &["upgrade finalize"]);
+    cluster.done(&["cluster", "upgrade", "finalize"]);
+    cluster.set_default(&[("guest_ids", "0")]);
+    Ok(())
 }

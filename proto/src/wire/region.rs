@@ -10,8 +10,8 @@ use sojourn_core::{
     node_count::{Advice, Reason, Situation},
     placement::GroupName,
     policy::{
-        Abroad, AfterDestroy, ConcurrentSaves, Consistency, Envelope, FieldsFormat, LoginLimits, LogoutAck, Namespace,
-        Policy, Reads, Stay,
+        Abroad, AfterDestroy, ConcurrentSaves, Consistency, Envelope, FieldsFormat, GuestIds, LoginLimits, LogoutAck,
+        Namespace, Policy, Reads, Stay,
     },
     rebalancing::Rebalancing,
     region::{
@@ -136,7 +136,10 @@ wire_struct!(Policy {
     @13 logout_ack,
     @13 former_touch_intervals,
     @14 login_limits,
+    @15 guest_ids,
 });
+// Nodes that know nothing of it would take guests for one user.
+wire_struct!(GuestIds { ids }, may_be_left_out: |guests| guests.ids.is_empty());
 wire_struct!(LoginLimits { lifetime_ms, sessions_per_user }, may_be_left_out: |limits| *limits == LoginLimits::default());
 
 wire_switch!(LogoutAck: Geo, Local);

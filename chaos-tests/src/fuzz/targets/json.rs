@@ -7,7 +7,8 @@ use serde::{Serialize, de::DeserializeOwned};
 use sojourn_admin::api;
 use sojourn_cluster::backend::{
     admit::redaction,
-    json::{largest, owner, read},
+    formats::owner_of_value,
+    json::{largest, read},
 };
 use sojourn_core::policy::{FieldsFormat, Policy};
 use sojourn_proto::sessions::{calls, v1};
@@ -63,7 +64,7 @@ thread_local! {
 fn find(input: &[u8]) -> bool {
     let Some(document) = read(input) else { return false };
     POLICY.with(|policy| {
-        let owner = owner(policy, &document);
+        let owner = owner_of_value(policy, input);
         largest(&document);
         if let Some(kept) = redaction::value(policy, input) {
             assert!(read(&kept).is_some(), "what is left is no JSON");

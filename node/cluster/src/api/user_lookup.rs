@@ -30,6 +30,7 @@ const VALUES_PER_PAGE: usize = 16;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Cause {
     PathToObject,
+    PathToScalar,
     /// Nobody has logged in. A misspelt path looks the same.
     Anonymous,
     NoPath,
@@ -120,7 +121,8 @@ async fn cause_of_string(
     let Some(value) = view.fields.get(b"").filter(|value| !value.is_empty()) else { return Ok(None) };
     Ok(match formats::find(namespace.policy.fields, value, &namespace.policy.user_path) {
         Some(Found::Object) => Some(Cause::PathToObject),
-        Some(Found::Text(_) | Found::Nothing) => Some(Cause::Anonymous),
+        Some(Found::Scalar(text)) if *text != *b"false" => Some(Cause::PathToScalar),
+        Some(Found::Text(_) | Found::Scalar(_) | Found::Nothing) => Some(Cause::Anonymous),
         None if matches!(json::read(value), Some(Value::Number(_))) => None,
         None => (!is_brief).then_some(Cause::Unreadable),
     })
@@ -137,6 +139,7 @@ fn refusal(Namespace { name, policy, .. }: &Namespace, cause: Cause) -> Option<U
             )
         }
         Cause::PathToObject => format!("{path} is an object; {set_path} with the user id's path, such as {path}.id"),
+        Cause::PathToScalar => format!("{path} is neither a string nor an integer; {set_path} with the user id's path"),
         Cause::Unreadable if policy.fields == FieldsFormat::Auto => {
             "their values are encrypted or in an unknown format; name each session's user with SOJOURN.SETUSER"
                 .to_owned()

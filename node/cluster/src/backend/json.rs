@@ -1,9 +1,8 @@
-//! Extracts users and labels from JSON values, whatever their structure.
+//! Reads JSON values, whatever their structure.
 //!
 //! A path consists of names separated by dots (`passport.user`). A number is an index into an array.
 
 use serde_json::Value;
-use sojourn_core::{Owner, policy::Policy};
 
 /// How many top-level keys are named when a value is too large.
 pub const LARGEST_COUNT: usize = 5;
@@ -77,18 +76,6 @@ fn word(text: &[u8]) -> (&[u8], usize) {
     (if is_odd { b"null".as_slice() } else { &text[..length] }, length)
 }
 
-/// The user and labels that a value contains. Both are empty if the value has none.
-pub fn owner(policy: &Policy, document: &Value) -> Owner {
-    let user = match policy.user_path.as_str() {
-        "" => None,
-        path => at(document, path).and_then(text),
-    };
-    let labels = policy.label_paths.iter();
-    let labels =
-        labels.filter_map(|(label, path)| Some((label.as_bytes().into(), text(at(document, path)?)?))).collect();
-    Owner { user: user.unwrap_or_default(), revocation_epoch: 0, labels }
-}
-
 /// The largest top-level keys, each with the size of key and value together, largest first.
 pub fn largest(document: &Value) -> Vec<(Box<[u8]>, u64)> {
     let Some(map) = document.as_object() else { return Vec::new() };
@@ -114,34 +101,10 @@ pub(crate) fn at<'a>(document: &'a Value, path: &str) -> Option<&'a Value> {
     })
 }
 
-/// The text of a user or label: strings as they are, numbers and booleans as in JSON. Other values do not count.
-pub(super) fn text(value: &Value) -> Option<Box<[u8]>> {
-    match value {
-        Value::String(text) => Some(text.as_bytes().into()),
-        Value::Number(number) => Some(number.to_string().into_bytes().into()),
-        Value::Bool(flag) => Some(flag.to_string().into_bytes().into()),
-        Value::Null | Value::Array(_) | Value::Object(_) => None,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use serde_json::json;
-
-    fn policy() -> Policy {
-        let label_paths = [("role".to_owned(), "user.roles.0".to_owned()), ("paid".to_owned(), "paid".to_owned())];
-        Policy { user_path: "passport.user".to_owned(), label_paths: label_paths.into(), ..Policy::default() }
-    }
-
-    #[test]
-    fn user_and_labels_are_found_by_path() {
-        let document = json!({"passport": {"user": 7}, "user": {"roles": ["admin", "dev"]}, "paid": true});
-        let owner = owner(&policy(), &document);
-        assert_eq!(&*owner.user, b"7");
-        let labels: Vec<_> = owner.labels.iter().map(|(label, value)| (&**label, &**value)).collect();
-        assert_eq!(labels, [(b"paid".as_slice(), b"true".as_slice()), (b"role", b"admin")]);
-    }
 
     #[test]
     fn nobody_hides_behind_what_the_parser_refuses() {
@@ -155,13 +118,6 @@ mod tests {
         assert_eq!(halves, json!({"a": "\u{1f600}\u{fffd}"}));
         for other in ["a:1:{s:1:\"a\";i:1;}", "", "{", "[}", r#"{"a":1}}"#, r#"{"a":word}"#] {
             assert_eq!(read(other.as_bytes()), None, "{other}");
-        }
-    }
-
-    #[test]
-    fn a_value_that_says_nothing_is_nobodys() {
-        for document in [json!({}), json!({"passport": {"user": {"id": 7}}}), json!([1, 2]), json!("text")] {
-            assert_eq!(owner(&policy(), &document), Owner::default());
         }
     }
 

@@ -7,7 +7,7 @@
 use crate::{
     api::{Horizon, user_sessions},
     backend::{
-        Backend, Unavailable,
+        Backend, Unavailable, formats,
         user_sessions::{Survey, in_this_region, survey},
     },
     controller::{Controller, Next, Schedule, StepResult},
@@ -200,6 +200,9 @@ async fn check_all(store: &Store, users: Vec<User>) -> Vec<(User, Duration)> {
 /// Ends a user's excess sessions. Returns false if some were too new to count, or were moving.
 async fn check(store: &Store, namespace: NamespaceId, user: &[u8]) -> Result<bool, Unavailable> {
     let Some(limit) = limit_of(store, namespace).and_then(|limit| usize::try_from(limit).ok()) else { return Ok(true) };
+    if store.region().namespaces.get(&namespace).is_some_and(|known| formats::is_guest(&known.policy, user)) {
+        return Ok(true);
+    }
     let rules = user_sessions::check_indexed(store, namespace)?;
     if Horizon::of(store, namespace).is_none() && in_this_region(store, namespace, user).await?.len() <= limit {
         return Ok(true);

@@ -41,9 +41,11 @@ fn wanted_paths(region: &RegionState) -> BTreeMap<NamespaceId, String> {
     with_path.map(|namespace| (namespace.id, indexed_by(&namespace.policy))).collect()
 }
 
-/// With more formats, the same path finds more users.
+/// With more formats, or fewer guest ids, the same path finds more users.
 fn indexed_by(policy: &Policy) -> String {
-    format!("{}{}", if policy.fields == FieldsFormat::Auto { "auto:" } else { "" }, policy.user_path)
+    let formats = if policy.fields == FieldsFormat::Auto { "auto:" } else { "" };
+    let guests: String = policy.guest_ids.ids.iter().flat_map(|id| [",", id]).collect();
+    format!("{formats}{}{guests}", policy.user_path)
 }
 
 pub(crate) fn serve_remote(host: &Arc<Host>, handlers: &mut Handlers) {

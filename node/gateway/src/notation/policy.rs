@@ -77,6 +77,7 @@ mod tests {
             ("db", "3"),
             ("fields", "json"),
             ("user_path", "passport.user"),
+            ("guest_ids", "0,-1,anonymous"),
             ("label_paths", "plan=plan,role=user.role"),
             ("redact", "password,creditCard"),
             ("foreign_ids", "false"),

@@ -179,6 +179,14 @@ pub const SETTINGS: &[Setting] = &[
         set: |policy, text| put(&mut policy.user_path, Some(text.to_owned())),
     },
     Setting {
+        name: "guest_ids",
+        value: "IDS",
+        help: "Values at the user's path that mean a visitor who has not logged in, such as 0; empty for none",
+        form: "ids, separated by commas",
+        show: |policy| policy.guest_ids.ids.join(","),
+        set: |policy, text| put(&mut policy.guest_ids.ids, Some(list(text).map(str::to_owned).collect())),
+    },
+    Setting {
         name: "label_paths",
         value: "NAME=PATH,...",
         help: "Labels and their paths, such as role=user.role,plan=plan; empty for none",

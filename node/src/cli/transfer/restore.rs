@@ -244,7 +244,9 @@ fn differs(known: &Namespace, wanted: &Create) -> bool {
 fn is_untouched(namespace: &Namespace) -> bool {
     let founded = [Policy::default(), Policy { consistency: Consistency::Strong, travel: true, ..Policy::default() }];
     let is_usual = |setting: &Setting| {
-        founded.iter().any(|policy| namespace.settings.get(setting.name) == Some(&(setting.show)(policy)))
+        // A node of an earlier release has fewer settings.
+        let value = namespace.settings.get(setting.name);
+        value.is_none_or(|value| founded.iter().any(|policy| *value == (setting.show)(policy)))
     };
     // The number for SELECT is not a matter of taste: `default` has one from the start.
     !namespace.has_password && SETTINGS.iter().all(|setting| setting.name == "db" || is_usual(setting))

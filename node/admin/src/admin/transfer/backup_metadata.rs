@@ -33,6 +33,9 @@ pub async fn head(node: Node) -> Json<BackupHead> {
         if known.policy.logout_ack == LogoutAck::default() {
             settings.remove("logout_ack");
         }
+        if known.policy.guest_ids.ids.is_empty() {
+            settings.remove("guest_ids");
+        }
         let password_hash = Some(known.policy.password_hash.clone()).filter(|hash| !hash.is_empty());
         Create { namespace, settings, password_hash }
     });

@@ -18,7 +18,10 @@ pub(super) fn find(value: &[u8], path: &str) -> Option<Found> {
 fn found(value: &Value) -> Found {
     match value {
         Value::Object(members) if !members.is_empty() => Found::Object,
-        value => json::text(value).map_or(Found::Nothing, Found::Text),
+        Value::String(text) => Found::Text(text.as_bytes().into()),
+        Value::Number(number) if !number.is_f64() => Found::display(number),
+        Value::Number(_) | Value::Bool(_) => Found::scalar(value),
+        Value::Null | Value::Array(_) | Value::Object(_) => Found::Nothing,
     }
 }
 

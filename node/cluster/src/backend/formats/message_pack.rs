@@ -27,7 +27,7 @@ pub(super) fn find(value: &[u8], path: &str) -> Option<Found> {
     Some(match token(input)? {
         Token::Text(text) => Found::Text(text.into()),
         Token::Integer(number) => Found::display(number),
-        Token::Flag(flag) => Found::display(flag),
+        Token::Flag(flag) => Found::scalar(flag),
         Token::Map(1..) => Found::Object,
         Token::Map(0) | Token::List(_) | Token::Other => Found::Nothing,
     })

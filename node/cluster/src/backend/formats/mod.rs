@@ -19,8 +19,10 @@ use sojourn_core::{
 /// What a value has at a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Found {
-    /// A string, number or boolean.
+    /// A string or an integer. Only these name a user.
     Text(Box<[u8]>),
+    /// A boolean, or a number with a fraction. It can be a label.
+    Scalar(Box<[u8]>),
     /// A map or object that is not empty.
     Object,
     /// Nothing, or something else.
@@ -32,8 +34,24 @@ impl Found {
         Self::Text(value.to_string().into_bytes().into())
     }
 
-    fn into_text(self) -> Option<Box<[u8]>> {
-        if let Self::Text(text) = self { Some(text) } else { None }
+    fn scalar(value: impl ToString) -> Self {
+        Self::Scalar(value.to_string().into_bytes().into())
+    }
+
+    /// Empty for none.
+    fn into_label(self) -> Box<[u8]> {
+        match self {
+            Self::Text(text) | Self::Scalar(text) => text,
+            Self::Object | Self::Nothing => Box::default(),
+        }
+    }
+
+    /// Empty for none.
+    fn into_user(self, policy: &Policy) -> Box<[u8]> {
+        match self {
+            Self::Text(text) if !policy.guest_ids.contains(&text) => text,
+            Self::Text(_) | Self::Scalar(_) | Self::Object | Self::Nothing => Box::default(),
+        }
     }
 }
 
@@ -87,7 +105,7 @@ pub fn find(format: FieldsFormat, value: &[u8], path: &str) -> Option<Found> {
 /// The user and labels in a string. Both are empty if it has none.
 pub fn owner_of_value(policy: &Policy, value: &[u8]) -> Owner {
     let document = Document::of(policy.fields, value);
-    owner_by(policy, |path| document.as_ref()?.find(path)?.into_text())
+    owner_by(policy, |path| document.as_ref()?.find(path))
 }
 
 /// The same for a whole session; `None` if the namespace does not read sessions of this kind.
@@ -95,15 +113,25 @@ pub fn owner_of(policy: &Policy, kind: Kind, fields: &Fields) -> Option<Owner> {
     match kind {
         Kind::String if policy.fields.reads_json() => Some(owner_of_value(policy, fields.get(b"")?)),
         Kind::Hash if policy.fields == FieldsFormat::Auto => {
-            Some(owner_by(policy, |path| in_hash(fields, path).filter(|text| !text.is_empty())))
+            Some(owner_by(policy, |path| in_hash(fields, path).filter(|found| *found != Found::Text(Box::default()))))
         }
         _ => None,
     }
 }
 
-fn owner_by(policy: &Policy, text_at: impl Fn(&str) -> Option<Box<[u8]>>) -> Owner {
-    let user = Some(&*policy.user_path).filter(|path| !path.is_empty()).and_then(&text_at);
-    let labels = policy.label_paths.iter().filter_map(|(label, path)| Some((label.as_bytes().into(), text_at(path)?)));
+/// Whether visitors may be indexed under this name: since before it became a guest id, or by a release before 0.7.0, which took
+/// booleans for users. Their next save removes it.
+pub fn is_guest(policy: &Policy, user: &[u8]) -> bool {
+    policy.guest_ids.contains(user) || policy.reads_users() && matches!(user, b"false" | b"true")
+}
+
+fn owner_by(policy: &Policy, at: impl Fn(&str) -> Option<Found>) -> Owner {
+    let user =
+        Some(&*policy.user_path).filter(|path| !path.is_empty()).and_then(&at).map(|found| found.into_user(policy));
+    let labels = policy.label_paths.iter().filter_map(|(label, path)| match at(path)? {
+        Found::Text(text) | Found::Scalar(text) => Some((label.as_bytes().into(), text)),
+        Found::Object | Found::Nothing => None,
+    });
     Owner { user: user.unwrap_or_default(), revocation_epoch: 0, labels: labels.collect() }
 }
 
@@ -114,22 +142,28 @@ pub fn hash_changes(policy: &Policy, fields: &Fields) -> Option<(Option<Box<[u8]
         return None;
     }
     let user = policy.reads_users().then(|| in_hash(fields, &policy.user_path)).flatten();
-    let labels =
-        policy.label_paths.iter().filter_map(|(label, path)| Some((label.as_bytes().into(), in_hash(fields, path)?)));
+    let user = user.map(|found| found.into_user(policy));
+    let labels = policy
+        .label_paths
+        .iter()
+        .filter_map(|(label, path)| Some((label.as_bytes().into(), in_hash(fields, path)?.into_label())));
     let labels = Fields::from_pairs(labels);
     (user.is_some() || !labels.is_empty()).then_some((user, labels))
 }
 
 /// The field that the whole path names, or else what the rest of the path finds in the field of its first step. `None` if there is
 /// neither field.
-fn in_hash(fields: &Fields, path: &str) -> Option<Box<[u8]>> {
+fn in_hash(fields: &Fields, path: &str) -> Option<Found> {
     if let Some(value) = fields.get(path.as_bytes()) {
         // Many libraries encode each field as JSON.
-        let decoded = serde_json::from_slice::<Option<String>>(value);
-        return Some(decoded.map_or_else(|_| value.into(), |text| text.unwrap_or_default().into_bytes().into()));
+        return Some(match serde_json::from_slice::<Option<String>>(value) {
+            Ok(text) => text.map_or(Found::Nothing, Found::display),
+            Err(_) if matches!(value, b"false" | b"true") => Found::Scalar(value.into()),
+            Err(_) => Found::Text(value.into()),
+        });
     }
     let (name, rest) = path.split_once('.')?;
-    Some(find(FieldsFormat::Auto, fields.get(name.as_bytes())?, rest).and_then(Found::into_text).unwrap_or_default())
+    Some(find(FieldsFormat::Auto, fields.get(name.as_bytes())?, rest).unwrap_or(Found::Nothing))
 }
 
 /// The unread part of a value. Its methods return `None` at the end.

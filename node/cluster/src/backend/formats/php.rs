@@ -3,8 +3,9 @@
 use super::{Found, Input};
 
 enum Token<'a> {
-    /// A string or a number.
+    /// A string or an integer.
     Text(&'a [u8]),
+    Float(&'a [u8]),
     Flag(bool),
     /// The head of an array or an object. Keys and values follow in turn.
     Open,
@@ -45,7 +46,10 @@ pub(super) fn find(value: &[u8], path: &str) -> Option<Found> {
     }
     Some(match token(input)? {
         Token::Text(text) => Found::Text(text.into()),
-        Token::Flag(flag) => Found::display(flag),
+        // PHP's arithmetic turns integers into floats, which it prints alike.
+        Token::Float(text) if text.iter().all(u8::is_ascii_digit) => Found::Text(text.into()),
+        Token::Float(text) => Found::Scalar(text.into()),
+        Token::Flag(flag) => Found::scalar(flag),
         Token::Open if !input.0.starts_with(b"}") => Found::Object,
         Token::Open | Token::Close | Token::Other => Found::Nothing,
     })
@@ -84,7 +88,7 @@ fn skip(input: &mut Input<'_>) -> Option<()> {
         match token(input)? {
             Token::Open => depth += 1,
             Token::Close => depth = depth.checked_sub(1)?,
-            Token::Text(_) | Token::Flag(_) | Token::Other => {}
+            Token::Text(_) | Token::Float(_) | Token::Flag(_) | Token::Other => {}
         }
         if depth == 0 {
             return Some(());
@@ -104,7 +108,8 @@ fn token<'a>(input: &mut Input<'a>) -> Option<Token<'a>> {
     match kind {
         b'N' => Some(Token::Other),
         b'b' => Some(Token::Flag(input.until(b';')? == b"1")),
-        b'i' | b'd' => input.until(b';').map(Token::Text),
+        b'i' => input.until(b';').map(Token::Text),
+        b'd' => input.until(b';').map(Token::Float),
         b's' => counted(input, b"\"", b"\";").map(Token::Text),
         b'a' | b'O' => length(input).and_then(|_| expect(input, b"{")).map(|()| Token::Open),
         b'C' => counted(input, b"{", b"}").map(|_custom| Token::Other),

@@ -54,7 +54,7 @@ impl<'a> Pickle<'a> {
         Some(match path.split('.').try_fold(root, |value, step| self.member(value, step)) {
             Some(Value::Text(text)) => Found::Text(text.into()),
             Some(Value::Integer(number)) => Found::display(number),
-            Some(Value::Flag(flag)) => Found::display(flag),
+            Some(Value::Flag(flag)) => Found::scalar(flag),
             Some(Value::Container(id)) if self.members_of(id).any(|member| member.key.is_some()) => Found::Object,
             _ => Found::Nothing,
         })

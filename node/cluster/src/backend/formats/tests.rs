@@ -11,20 +11,59 @@ fn at(value: &[u8], path: &str) -> Option<Found> {
 fn paths_are_found_behind_objects_and_decoys() {
     for (name, value) in SAMPLES.lines().filter_map(|line| line.split_once(' ')) {
         let value = hex::decode(value).expect("hexadecimal");
-        for (path, text) in
-            [("user", "änn"), ("auth.id", "5000000000"), ("auth.roles.1", "-300"), ("auth.paid", "true")]
-        {
+        for (path, text) in [("user", "änn"), ("auth.id", "5000000000"), ("auth.roles.1", "-300")] {
             assert_eq!(at(&value, path), Some(Found::display(text)), "{path} in {name}");
         }
+        assert_eq!(at(&value, "auth.paid"), Some(Found::scalar(true)), "{name}");
         assert_eq!(at(&value, "auth"), Some(Found::Object), "{name}");
         for path in ["none", "user.id", "auth.roles.2"] {
             assert_eq!(at(&value, path), Some(Found::Nothing), "{path} in {name}");
         }
         assert_eq!(find(FieldsFormat::Json, &value, "user").is_some(), name == "json");
         for length in 0..value.len() {
-            let user = at(&value[..length], "user").and_then(Found::into_text);
-            assert!(user.is_none_or(|user| *user == *"änn".as_bytes()), "{length} bytes of {name}");
+            let user = at(&value[..length], "user").map(Found::into_label).unwrap_or_default();
+            assert!(user.is_empty() || *user == *"änn".as_bytes(), "{length} bytes of {name}");
         }
+    }
+}
+
+#[test]
+fn only_a_string_or_an_integer_that_is_no_guest_id_names_a_user() {
+    let mut policy = Policy { fields: FieldsFormat::Auto, user_path: "id".to_owned(), ..Policy::default() };
+    policy.label_paths.insert("label".to_owned(), "id".to_owned());
+    policy.guest_ids.ids.push("0".to_owned());
+    let cases: [(&str, [&[u8]; 4]); 9] = [
+        ("7", [b"7", b"i:7;", b"\x07", b"K\x07"]),
+        ("false", [b"\"false\"", b"s:5:\"false\";", b"\xa5false", b"\x8c\x05false"]),
+        ("", [b"false", b"b:0;", b"\xc2", b"\x89"]),
+        ("", [b"true", b"b:1;", b"\xc3", b"\x88"]),
+        ("", [b"null", b"N;", b"\xc0", b"N"]),
+        ("", [b"\"\"", b"s:0:\"\";", b"\xa0", b"\x8c\x00"]),
+        ("", [b"0.5", b"d:0.5;", b"\xca\x3f\0\0\0", b"G\x3f\xe0\0\0\0\0\0\0"]),
+        ("", [b"0", b"i:0;", b"\x00", b"K\x00"]),
+        ("", [b"\"0\"", b"s:1:\"0\";", b"\xa10", b"\x8c\x010"]),
+    ];
+    for (user, [json, php, message_pack, pickle]) in cases {
+        for value in [
+            [b"{\"id\":", json, b"}"].concat(),
+            [b"id|", php].concat(),
+            [b"\x81\xa2id", message_pack].concat(),
+            [b"\x80\x04}\x8c\x02id", pickle, b"s."].concat(),
+        ] {
+            assert!(at(&value, "id").is_some(), "{} is unreadable", value.escape_ascii());
+            assert_eq!(&*owner_of_value(&policy, &value).user, user.as_bytes(), "{}", value.escape_ascii());
+        }
+        // A field of a hash has no type, so 0.5 may be a string.
+        if json != b"0.5" {
+            let fields = Fields::from_slices(vec![(b"id".as_slice(), json)]);
+            let (whole, changed) = (owner_of(&policy, Kind::Hash, &fields), hash_changes(&policy, &fields));
+            assert_eq!(whole.map(|owner| owner.user).as_deref(), Some(user.as_bytes()));
+            assert_eq!(changed.and_then(|(user, _)| user).as_deref(), Some(user.as_bytes()));
+        }
+    }
+    assert_eq!(&*owner_of_value(&policy, b"id|d:7;").user, b"7");
+    for (value, label) in [("id|b:0;", "false"), ("id|i:0;", "0"), ("{\"id\":0.5}", "0.5")] {
+        assert_eq!(*owner_of_value(&policy, value.as_bytes()).labels[b"label".as_slice()], *label.as_bytes());
     }
 }
 
