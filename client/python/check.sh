@@ -30,7 +30,7 @@ empty_environment() {
 if [ "${1:-}" = --long ]; then
     shift
     empty_environment from-wheel "${wheel}[django]"
-    empty_environment from-git "sojourn-session[django] @ git+file://$root#subdirectory=client/python"
+    empty_environment from-git "sojourn-session[django] @ git+file://localhost$root#subdirectory=client/python"
     for environment in from-wheel from-git; do
         PROJECT_PYTHON=$work/$environment/bin/python venv/bin/pytest -q tests/test_new_project.py
     done

@@ -113,6 +113,9 @@ def test_devices_with_a_custom_serializer(url, name, request):
     handle = next(device["handle"] for device in devices if not device["current"])
     assert (run(this, lambda: sojourn.log_out_device(handle)).json["result"], logged_in_count()) == (True, 2)
     assert (run(this, sojourn.log_out_others).json["result"], logged_in_count()) == (1, 1)
+    clients.append(logged_in(app, name))
+    run(this, sojourn.password_changed)
+    assert logged_in_count() == 1
     assert (user_of(app, old_cookie), this.get("/").json["user"], run(this, sojourn.end_reason).json["result"]) == ("", name, None)
     with app.app_context():
         assert sojourn.revoke(name) == 1

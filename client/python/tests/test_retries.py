@@ -5,8 +5,10 @@ import socket
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+import redis
 from django.test import override_settings
 from django_site import Browser
+from nodes import PATIENCE_S
 from proxy import Proxy
 from test_sessions import device_count, fields_of, loaded, stored
 
@@ -51,7 +53,11 @@ def test_when_time_is_up_the_page_fails_and_the_cookie_stays(proxy, user):
     session_id = Browser().log_in(user).session_id
     proxy.is_frozen = True
     with override_settings(SOJOURN_NODES=f"{proxy.url}?socket_timeout=0.1", SOJOURN_TIMEOUT=0.3):
-        response = Browser(session_id, raise_request_exception=False).get("/visit")
+        response = Browser(session_id, raise_request_exception=False).get("/")
+        # An error page that uses the session does not wait again.
+        with pytest.raises(UnavailableError) as again:
+            response.wsgi_request.session.keys()
+    assert again.value is response.exc_info[1]
     assert (response.status_code, response.exc_info[0], dict(response.cookies)) == (500, UnavailableError, {})
     proxy.is_frozen = False
     assert Browser(session_id).user == user.username
@@ -59,8 +65,8 @@ def test_when_time_is_up_the_page_fails_and_the_cookie_stays(proxy, user):
 
 def test_a_refusal_is_neither_retried_nor_a_missing_session(proxy):
     session = SessionStore(session_id := stored(a=1))
-    proxy.on("GET", refuse("UNAVAILABLE the key of this session is missing"))
-    with pytest.raises(RefusedError, match=r"^UNAVAILABLE"):
+    proxy.on("GET", refuse("READFAILED the key of this session is missing"))
+    with pytest.raises(RefusedError, match=r"^READFAILED"):
         session.keys()
     assert (session.session_key, session.is_empty()) == (session_id, False)
 
@@ -144,6 +150,8 @@ def test_commands_leave_dead_and_frozen_nodes(node, proxy, configure, monkeypatc
         configure(SOJOURN_NODES=[f"redis://127.0.0.1:{dead.getsockname()[1]}", proxy.url, f"{healthy.url}?socket_timeout=120"])
         for count in range(1, 4):
             update(session_id, a=count)
+        # On a saturated machine, the short timeout may have struck already.
+        configured_store().backend.cluster.nodes[1].avoid_until = 0
         proxy.is_frozen, sent = True, len(proxy.commands)
         for count in range(4, 10):
             update(session_id, a=count)
@@ -157,6 +165,17 @@ def test_a_rate_limit_only_slows_requests_down(node, configure):
     session_id = stored(a=1)
     configure(SOJOURN_NODES=node.urls()[0].replace("//", "//limited:a%20long%20password@"))
     assert [fields_of(session_id) for _ in range(30)] == [{"a": 1}] * 30
+
+
+def test_a_connection_limit_only_slows_requests_down(node, configure, monkeypatch):
+    node.admin("user create single --grant default:write --connections 1 --password", stdin="a long password")
+    session_id, url = stored(a=1), node.urls()[0].replace("//", "//single:a%20long%20password@")
+    configure(SOJOURN_NODES=url)
+    other = redis.Redis.from_url(url, socket_timeout=PATIENCE_S)
+    other.ping()
+    # The other client leaves once the package has been refused.
+    monkeypatch.setattr("sojourn_session.cluster._backoff", lambda *_: other.connection_pool.disconnect() or 0.05)
+    assert fields_of(session_id) == {"a": 1}
 
 
 def test_threads_lose_no_save():

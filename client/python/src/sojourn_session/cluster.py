@@ -3,6 +3,7 @@
 import itertools
 import logging
 import random
+import re
 import time
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -19,10 +20,10 @@ ATTEMPT_TIMEOUT_S = 12.0
 AVOID_S = 30.0
 BACKOFF_MAX_S = 1.5
 
-#: A healthy node has refused the command without executing it.
-_SHED = ("TRYAGAIN overloaded", "RATELIMIT ", "ERR rate limit exceeded", "ERR max number of clients")
+#: A healthy node has refused the command without executing it. The codes of these errors differ between versions.
+_SHED = re.compile(r"\w+ (overloaded|rate limit exceeded|max number of clients|.* has reached the limit of \d+ connections)")
 #: The same command may succeed later. A script runs out of time if its node is paused.
-_TRANSIENT = ("CLUSTERDOWN ", "TRYAGAIN ", "NOREPLICAS ", "INDOUBT ", "LOADING ", "ERR the script ran longer", *_SHED)
+_TRANSIENT = ("CLUSTERDOWN ", "TRYAGAIN ", "NOREPLICAS ", "INDOUBT ", "LOADING ", "ERR the script ran longer")
 
 
 class Cluster:
@@ -50,7 +51,7 @@ class Cluster:
             try:
                 reply = node.send(command(doubts), min(deadline, time.monotonic() + ATTEMPT_TIMEOUT_S))
             except (NodeError, RefusedError) as error:
-                if isinstance(error, RefusedError) and not str(error).startswith(_TRANSIENT):
+                if isinstance(error, RefusedError) and not (str(error).startswith(_TRANSIENT) or _SHED.match(str(error))):
                     raise _explained(error, node) from None
                 failure: SojournError = error
             else:
@@ -64,7 +65,7 @@ class Cluster:
             doubts += _may_be_applied(failure)
             if isinstance(failure, NodeError):
                 _avoid(node, failure)
-            if not str(failure).startswith(_SHED):
+            if not _SHED.match(str(failure)):
                 suspects.append(node)
             pause = _backoff(failure, attempts)
             attempts += 1
@@ -91,7 +92,8 @@ def _avoid(node: Node, failure: SojournError) -> None:
 def _may_be_applied(failure: SojournError) -> bool:
     if isinstance(failure, NodeError):
         return failure.was_sent
-    return not str(failure).startswith(_SHED) and not str(failure).endswith("(not applied)")
+    text = str(failure)
+    return text.endswith("(outcome unknown)") or not (_SHED.match(text) or text.endswith("(not applied)"))
 
 
 def _backoff(failure: SojournError, attempts: int) -> float:

@@ -70,7 +70,7 @@ def _probe(node: Node, store: Store, framework: str, has_default_format: bool) -
     """Redis clients cannot read a namespace's settings, so this tries them out with a key that expires by itself."""
     user = f"sojourn-check-{secrets.token_hex(8)}"
     try:
-        _ask(node, ("SET", user, store.codec.dumps({store.user_field: user}), "EX", 10))
+        _ask(node, ("SET", user, store.codec.dumps({store.user_field: user}), "EX", 60))
     except NodeError:
         return None
     except RefusedError as error:

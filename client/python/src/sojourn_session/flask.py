@@ -43,10 +43,13 @@ class Sojourn:
         return _store().backend.log_out_device(_current_user(), handle)
 
     def log_out_others(self) -> int:
-        """Ends the other sessions of this request's user, and changes the id of this one. Call it after a password change."""
-        count = _store().backend.log_out_others(_current_user(), _current_key())
+        """Ends the sessions of this request's user in all regions, except this one."""
+        return _store().backend.log_out_others(_current_user(), _current_key())
+
+    def password_changed(self) -> None:
+        """Ends the user's other sessions, and gives this one a new id, in case its cookie was stolen too."""
+        self.log_out_others()
         _interface().regenerate(_session())
-        return count
 
     def revoke(self, user_id: str | int) -> int:
         """Ends all sessions of a user in all regions. Needs only an application context."""
