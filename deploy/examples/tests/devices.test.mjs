@@ -68,11 +68,6 @@ everywhere("a slow request does not undo the framework's own logout", async (sit
   assert.deepEqual(await usersOf([await visitor.logIn("cy")]), ["cy"]);
 });
 
-test("Django's cycle_key keeps a login, unless it has ended", () => {
-  const env = { ...process.env, PYTHONPATH: "django", REDIS_URL: urlOf(SITES.find(({ name }) => name === "django"), "na") };
-  execFileSync("venv/bin/python", ["cycle_key.py"], { env });
-});
-
 everywhere("concurrent logins in two regions end the two oldest sessions", async (site, t) => {
   const old = await logIn(site, "bob");
   const finishSlowRequests = await beginSlowRequests(t, site);

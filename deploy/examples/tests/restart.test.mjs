@@ -59,7 +59,7 @@ test("a rolling restart logs nobody out and loses no save", async (t) => {
   for (const { name, counts } of SITES) {
     assert.deepEqual([counts.loggedOut, counts.lostSaves], [0, 0], name);
     // The other clients do not repeat a command whose connection breaks.
-    if (["express", "fastify", "django", "flask"].includes(name)) assert.equal(counts.failed, 0, name);
+    if (["express", "fastify", "django", "flask", "flask-session"].includes(name)) assert.equal(counts.failed, 0, name);
   }
   for (const visitor of visitors) assert.equal((await visitor.visit()).user, "ann");
 });

@@ -9,12 +9,13 @@ work=$root/target/framework-tests
 mkdir -p "$work/express"
 cd "$work"
 
-cp -r "$root"/deploy/examples/{django,laravel,tests/*} "$root"/client/node/test/{cluster.mjs,package*.json} "$root"/{deploy/haproxy/haproxy.cfg,docs/using.md} .
+cp -r "$root"/deploy/examples/{django,flask,laravel,tests/*} "$root"/client/node/test/{cluster.mjs,package*.json} "$root"/{deploy/haproxy/haproxy.cfg,docs/using.md} .
 cp "$root"/deploy/examples/express/*.{js,css} express
 (cd "$root/client/node" && npm pack --silent --pack-destination "$work")
 npm install --no-save --ignore-scripts ./sojourn-session-*.tgz passport@0.7.0 playwright-core@1.65.2 axe-core@4.14.1
 [ -d venv ] || python3 -m venv venv
-venv/bin/pip install --quiet --disable-pip-version-check -r django/requirements.txt Flask==3.1.3 Flask-Login==0.6.3 Flask-Session==0.8.0
+# The requirements name the Python package by a relative path.
+(cd "$root/deploy/examples/django" && "$work/venv/bin/pip" install --quiet --disable-pip-version-check -r requirements.txt -r ../flask/requirements.txt)
 
 [ $# -gt 0 ] || set -- ./*.test.mjs
 node --test --test-concurrency=1 --test-timeout=600000 --test-reporter=spec "$@"

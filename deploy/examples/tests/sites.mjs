@@ -12,8 +12,9 @@ export const SITES = [
   { name: "express", command: "node express/server.js", preset: "express --user-path user", takesAllNodes: true },
   { name: "fastify", command: "node sites/fastify.mjs", preset: "express --user-path user", takesAllNodes: true },
   { name: "passport", command: "node sites/passport.mjs", preset: "express" },
-  { name: "django", command: "venv/bin/python django/app.py", preset: "django" },
-  { name: "flask", command: "venv/bin/python sites/flask_site.py", preset: "flask" },
+  { name: "django", command: "venv/bin/python django/app.py", preset: "django", takesAllNodes: true },
+  { name: "flask", command: "venv/bin/python flask/app.py", preset: "flask", takesAllNodes: true },
+  { name: "flask-session", command: "venv/bin/python sites/flask_site.py", preset: "flask" },
   { name: "laravel", command: "php -S 127.0.0.1:$PORT laravel/index.php", preset: "laravel" },
   { name: "php", command: "php -S 127.0.0.1:$PORT sites/plain.php", preset: "php" },
 ].map((site, index) => ({ ...site, db: index + 1 }));

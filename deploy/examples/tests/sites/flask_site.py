@@ -1,3 +1,5 @@
+"""The manual's setup for Flask without the Python package."""
+
 import os
 
 import flask_login
