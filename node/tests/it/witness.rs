@@ -56,3 +56,35 @@ fn a_witness_makes_failover_automatic_and_holds_no_session() -> anyhow::Result<(
     until("it says that it is retired", || is_unready("removed"));
     Ok(())
 }
+
+#[test]
+#[ignore = "waits for two failovers: run by .ci/full"]
+fn force_finishes_a_failover_that_was_begun_without_it() -> anyhow::Result<()> {
+    let mut cluster = Cluster::prepare(&Spec { unlisted: Some(2), ..crate::spec_with_defaults("na,eu,tie", 1) })?;
+    cluster.regions_mut()[2].configure(0, "region.witness", "true");
+    cluster.regions_mut().iter_mut().try_for_each(|region| region.start_node(0))?;
+    cluster.regions_mut()[..2].iter_mut().try_for_each(|region| region.wait_ready())?;
+    until("the cluster has bootstrapped", || cluster.get("/v1/regions")["regions"][1]["phase"] == "serving");
+    let peers = cluster.regions()[2].first().peers.to_string();
+    cluster.done(&["region", "add", "tie", &peers, "--id", "2", "--witness", "--wait"]);
+    assert_eq!(cluster.served_at(na(0), "SET session kept EX 3600"), "+OK");
+    cluster.wait_for_count(eu(0), 1);
+
+    cluster.regions_mut()[1].kill(0)?;
+    until("eu is failed over", || cluster.get("/v1/regions")["regions"][1]["phase"] == "open");
+    cluster.regions_mut()[0].kill(0)?;
+    cluster.regions_mut()[1].start_node(0)?;
+    let status = || cluster.shown_at(eu(0) + 1, &["region", "status"]);
+    let are_all = |phase: &str| {
+        status()["regions"].as_array().is_some_and(|regions| regions.iter().all(|region| region["phase"] == phase))
+    };
+    until("eu and the witness have a leader", || status()["control"].is_object());
+    cluster.done_at(eu(0) + 1, &["region", "failover", "na"]);
+    until("the failover waits, since eu is behind", || are_all("gathering"));
+
+    cluster.done_at(eu(0) + 1, &["region", "failover", "na", "--force"]);
+    until("eu has taken over", || status()["regions"][0]["phase"] == "open");
+    assert_eq!(cluster.served_at(eu(0), "EXISTS session"), ":1");
+    assert_eq!(cluster.served_at(eu(0), "SET own v EX 3600"), "+OK");
+    Ok(())
+}

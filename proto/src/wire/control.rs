@@ -161,6 +161,7 @@ wire_enum!(ControlCommand {
     @14 99 => JoinWitness { region, mark, name, entrances, voter },
     @14 100 => RetireWitness { region },
     @14 101 => ConfirmSync { since },
+    @15 102 => ForceFailOver { region, at, diagnosis },
 });
 
 wire_enum!(Step {

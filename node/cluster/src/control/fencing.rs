@@ -19,6 +19,9 @@ use std::{sync::Arc, time::Duration};
 /// The format since which failovers are recorded.
 const INCIDENTS_SINCE: u8 = 14;
 
+/// The format since which a forced failover also applies to the handovers in progress.
+const FORCE_FINISHES_SINCE: u8 = 15;
+
 /// How often the leader plans while a failover is near or in progress.
 const URGENT_EVERY: Duration = Duration::from_millis(20);
 
@@ -89,7 +92,11 @@ impl ControlMember {
                 // An operator's command may have waited for a new control group.
                 let silent_ms = millis(self.directory.health.unanswered_for(region))
                     .saturating_sub(self.host.now_ms().saturating_sub(at));
-                ControlCommand::FailOver { region, cause, at, diagnosis: Diagnosis { failure, silent_ms } }
+                let diagnosis = Diagnosis { failure, silent_ms };
+                if cause == (Cause::Operator { force: true }) && self.format() >= FORCE_FINISHES_SINCE {
+                    return ControlCommand::ForceFailOver { region, at, diagnosis };
+                }
+                ControlCommand::FailOver { region, cause, at, diagnosis }
             }
             command => command,
         }

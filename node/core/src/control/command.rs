@@ -252,6 +252,15 @@ pub enum ControlCommand {
         /// What the proposer knows of the region.
         diagnosis: super::Diagnosis,
     },
+    /// A forced [`Self::FailOver`] that also applies to the handovers in progress. It replaces that from format 15 on.
+    ForceFailOver {
+        /// The region.
+        region: RegionId,
+        /// The proposer's wall clock.
+        at: Stamp,
+        /// What the proposer knows of the region.
+        diagnosis: super::Diagnosis,
+    },
     /// Names the area of every region, or of none.
     SetAreas {
         /// The area of each region.

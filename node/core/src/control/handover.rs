@@ -47,8 +47,8 @@ impl ControlState {
         causes.any(|cause| matches!(cause, Cause::Failback | Cause::Operator { force: false }))
     }
 
-    /// Whether a region takes its sessions back unreconciled, because an operator has given up the only other one. That one reconciles
-    /// with it instead, if it returns.
+    /// Whether a region takes its sessions back unreconciled, because an operator has given up all others. They reconcile with it
+    /// instead, if they return.
     pub fn is_last_resort(&self, home: &Region) -> bool {
         let is_given_up = |other: &Region| {
             home.handover().is_some_and(|it| it.given_up.contains(&other.id) && !it.reports.contains_key(&other.id))

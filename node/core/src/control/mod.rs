@@ -13,6 +13,7 @@ mod clears;
 mod command;
 mod distance;
 mod failback;
+mod forced;
 mod forget;
 mod founding;
 mod grantors;
@@ -274,6 +275,7 @@ impl ControlState {
             ControlCommand::FailOver { region, cause, at, diagnosis } => {
                 self.fail_over(region, (cause, diagnosis), at)?
             }
+            ControlCommand::ForceFailOver { region, at, diagnosis } => self.force_fail_over(region, diagnosis, at)?,
             ControlCommand::SetIsolation { keeps_serving } => self.failover.serves_in_isolation = keeps_serving,
             ControlCommand::Failback { region, at } => self.fail_back(region, at)?,
             ControlCommand::Handover { home, epoch, step } => self.step(home, epoch, step)?,

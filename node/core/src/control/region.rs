@@ -118,7 +118,7 @@ pub struct Handover {
     pub holders: BTreeSet<RegionId>,
     /// Those of them that have confirmed that they no longer act.
     pub released: BTreeSet<RegionId>,
-    /// Those of them that an operator gave up.
+    /// The regions that an operator gave up. Before format 15, only those that acted.
     pub given_up: BTreeSet<RegionId>,
     /// The regions that have answered, with their positions.
     pub reports: BTreeMap<RegionId, Report>,

@@ -153,4 +153,4 @@ impl ControlState {
 #[cfg(test)]
 mod model;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

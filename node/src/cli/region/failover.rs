@@ -163,7 +163,9 @@ fn lost_with(status: &Regions, name: &str) -> String {
 fn foreseen(name: &str, force: bool, plan: &FailOverPlan) -> String {
     let FailOverPlan { homes, lease_ms, silent_ms } = plan;
     if homes.is_empty() {
-        return format!("{name} is not primary for any sessions.\n");
+        let forced = "Any failover in progress will go on without it. Writes and logouts that only it has may be missing \
+                      until it is back.\n";
+        return format!("{name} is not primary for any sessions.\n{}", if force { forced } else { "" });
     }
     let line = |HandedOver { region, to, sessions, closed, waits_for_area }: &HandedOver| {
         let sessions = sessions.map_or_else(String::new, |count| format!(" ({count})"));
@@ -291,6 +293,7 @@ The most recent writes in na may be missing until it is back.
         assert_eq!(foreseen("na", false, &plan), expected);
         assert!(foreseen("na", true, &plan).contains("The failover will not wait for na."));
         assert_eq!(foreseen("na", false, &FailOverPlan::default()), "na is not primary for any sessions.\n");
+        assert!(foreseen("na", true, &FailOverPlan::default()).contains("in progress will go on without it"));
     }
 
     #[test]

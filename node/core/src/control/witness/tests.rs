@@ -16,7 +16,7 @@ pub(super) fn lose(region: RegionId) -> ControlCommand {
 }
 
 /// Two regions that have each other's writes, and a witness.
-pub(super) fn witnessed() -> ControlState {
+pub(in crate::control) fn witnessed() -> ControlState {
     let mut state = world(2);
     done(&mut state, admit(WITNESS, "w", true));
     done(&mut state, join_witness(9));
