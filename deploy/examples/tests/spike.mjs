@@ -7,7 +7,8 @@ import { connect } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 
 const DURATION_MS = 10_000;
-const CONNECTIONS = 100;
+/** Shared among the databases. */
+const CONNECTIONS = 200;
 const SESSIONS = 1000;
 /** Fewer than a bulk load sends at once, which would only be slowed down. */
 const BATCH = 8;
@@ -31,7 +32,7 @@ async function prepare(socket, commands) {
 
 const sockets = [];
 for (const database of databases) {
-  const own = Array.from({ length: CONNECTIONS }, () => connect(Number(port), "127.0.0.1").setEncoding("latin1"));
+  const own = Array.from({ length: Math.ceil(CONNECTIONS / databases.length) }, () => connect(Number(port), "127.0.0.1").setEncoding("latin1"));
   await Promise.all(own.map((socket) => prepare(socket, [encode("SELECT", database)])));
   // Saves of existing sessions have the same priority as the visitors' requests.
   await prepare(own[0], saves);
