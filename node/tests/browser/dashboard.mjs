@@ -71,6 +71,18 @@ async function shows(locator, expected) {
 /** Waits until a chart draws this many lines, not only dots for the current values. */
 const hasLines = (figure, count) => shows(figure.locator('path.line[d*="L"]'), Array(count).fill(""));
 
+/** Waits until a node's memory is recorded in two steps in a row. With fewer, only its current value turns its dot into a line. */
+async function hasRecordedLine(page, node) {
+  const deadline = Date.now() + PATIENCE;
+  for (;;) {
+    const answer = await page.request.get(`${PAGE}/v1/stats/history?span=hour&nodes=${node}`);
+    const values = (await answer.json()).nodes[node].memory_mib;
+    if (values.some((value, step) => step > 0 && value !== null && values[step - 1] !== null)) return;
+    assert.ok(Date.now() < deadline, `the history of ${node} has no two values in a row`);
+    await page.waitForTimeout(250);
+  }
+}
+
 async function photograph(page, name) {
   if (!PICTURES) return;
   for (const [size, viewport] of Object.entries(SIZES)) {
@@ -172,6 +184,7 @@ const steps = {
   },
 
   async "a killed node is named with its runbook and the command that starts it"(page) {
+    await hasRecordedLine(page, "na-2");
     dev("kill", "na-2");
     await headline(page, "1 warning");
     await cards(page).locator(".what", { hasText: /na-2.*na-0.*na-1/ }).waitFor();
