@@ -27,5 +27,5 @@ pub use ports::{free_addresses, free_ports};
 pub use programs::{Attended, Said, required, run, said, skip, tool, workspace};
 pub use usage::{Usage, context_switches, cpu_times, forget_peak, usage};
 pub use waiting::{
-    PATIENCE, eventually, in_one_of, retried, until, until_done, until_found, until_ok, until_seen, wait_until, within,
+    PATIENCE, eventually, retried, until, until_done, until_found, until_ok, until_seen, wait_until, within,
 };

@@ -120,13 +120,3 @@ pub async fn retried<T, E: Display>(
         }
     }
 }
-
-/// Tries what a machine may spoil by standing still, until `works` says that it has not. `why` is said if all tries are spoilt.
-pub async fn in_one_of(tries: usize, why: &str, mut works: impl AsyncFnMut(usize) -> bool) {
-    for number in 0..tries {
-        if works(number).await {
-            return;
-        }
-    }
-    panic!("each of {tries} times, {why}");
-}

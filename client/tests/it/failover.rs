@@ -125,15 +125,9 @@ async fn without_a_quorum_calls_end_by_their_deadline_and_go_on_when_it_is_back(
     let (one, other) = ((leader + 1) % 3, (leader + 2) % 3);
     region.kill(one);
     region.kill(other);
-    // A busy machine may take some more seconds now and then.
-    let mut took: Vec<Duration> = Vec::new();
-    while took.last().is_none_or(|took| *took >= Duration::from_secs(3)) {
-        assert!(took.len() < 10, "calls with a deadline of one second took {took:?}");
-        let begun = Instant::now();
-        let ended = hasty.put(&id, Put::new().field("a", "2")).await;
-        assert!(matches!(ended, Err(Error::Unavailable { .. })), "{ended:?}");
-        took.push(begun.elapsed());
-    }
+    // `timeout` polls the call first, so the call's own deadline wins even if this process was paused beyond both.
+    let ended = tokio::time::timeout(Duration::from_secs(3), hasty.put(&id, Put::new().field("a", "2"))).await;
+    assert!(matches!(ended, Ok(Err(Error::Unavailable { .. }))), "{ended:?}");
 
     let begun = Instant::now();
     let mut caller = raw::client(&region, leader).await;

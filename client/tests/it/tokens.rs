@@ -108,15 +108,9 @@ async fn without_its_home_a_read_ends_in_time(eu: &Region, id: &SessionId, seen:
     tokio::time::sleep(STALE_AFTER).await;
     let copy = patient.reads(Read::Stale { max_age: SOON }).get(id).await.expect("read").expect("a copy");
     assert!(copy.age_ms > 1_000, "the copy says how old it is");
-    let mut ended = None;
-    // A busy machine may take some more seconds now and then.
-    for _try in 0..10 {
-        ended = tokio::time::timeout(Duration::from_secs(6), hasty.get(id)).await.ok();
-        if ended.is_some() {
-            break;
-        }
-    }
-    assert!(matches!(ended, Some(Err(Error::Unavailable { .. }))), "{ended:?}");
+    // `timeout` polls the call first, so the call's own deadline wins even if this process was paused beyond both.
+    let ended = tokio::time::timeout(Duration::from_secs(6), hasty.get(id)).await;
+    assert!(matches!(ended, Ok(Err(Error::Unavailable { .. }))), "{ended:?}");
     assert!(patient.get(id).await.expect("the default deadline outlasts a failover").is_some());
 }
 

@@ -11,14 +11,7 @@ async fn a_wrong_port_names_the_right_one() {
     for (wrong, clients) in
         [region.resp(0), region.http(0)].map(|address| address.to_string()).into_iter().zip(["Redis clients", "HTTP"])
     {
-        // A look at the port may take too long on a busy machine.
-        let connect = async || Client::builder([&wrong]).deadline(SOON / 10).connect().await.err();
-        let mut refused = connect().await;
-        for _ in 0..5 {
-            if matches!(refused, Some(Error::Unavailable { .. })) {
-                refused = connect().await;
-            }
-        }
+        let refused = Client::builder([&wrong]).deadline(SOON / 10).connect().await.err();
         let Some(Error::Refused { text, .. }) = &refused else { panic!("{wrong}: {refused:?}") };
         assert!(text.contains(clients) && text.ends_with(&port), "{text}");
         Client::builder([&wrong, &right]).deadline(SOON).connect().await.expect("one right address is enough");

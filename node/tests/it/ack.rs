@@ -42,17 +42,14 @@ fn without_one_they_are_refused_in_time_and_repeated_later(world: &Cluster) {
         let refused = world.redis_at(na(0), "SET a:0 w EX 3600");
         // While its own region looks for a leader, the write does not come as far.
         assert!(refused.starts_with("-NOREPLICAS") || refused.contains("has no leader"), "{refused}");
-        // A machine that stands still may be late now and then.
-        refused.contains("only 0 other regions") && began.elapsed() < IN_TIME
+        assert!(began.elapsed() < IN_TIME, "{refused} after {:?}", began.elapsed());
+        refused.contains("only 0 other regions")
     });
     assert_eq!(world.answer_at(na(1), "GET a:0"), "w", "it is durable at home");
     // What the silent region orders is not read from a copy that may be old, and the caller hears so.
-    until("the read is refused in time", || {
-        let began = Instant::now();
-        let away = world.redis_at(na(2), "GET theirs");
-        assert!(away.starts_with("-CLUSTERDOWN"), "{away}");
-        began.elapsed() < IN_TIME
-    });
+    let began = Instant::now();
+    let away = world.redis_at(na(2), "GET theirs");
+    assert!(away.starts_with("-CLUSTERDOWN") && began.elapsed() < IN_TIME, "{away} after {:?}", began.elapsed());
     world.dev_all("cont", "eu");
     assert_eq!(world.served_at(na(0), "SET a:0 w EX 3600"), "+OK", "the write is acknowledged");
     assert_eq!(world.served_at(na(2), "GET theirs"), "v", "what they order is read");

@@ -12,36 +12,24 @@ const fn apac(node: u16) -> u16 {
     200 + na(node)
 }
 
-/// The leases that the world was founded with: one may still run.
+/// The lease of [`crate::spec`]. It leaves a busy machine the time to write in a region that is cut off.
 const LEASE: Duration = Duration::from_secs(10);
 
 /// What taking over may take beyond the lease: the control group loses its leader too, and waits from its next one's lead on.
 const SLACK: Duration = Duration::from_secs(20);
 
-/// For so long after it was cut off, a region certainly has a lease of the shortest that is used here.
-const STILL_LEASED: Duration = Duration::from_secs(1);
+/// For so long after it was cut off, a region certainly has its lease.
+const STILL_LEASED: Duration = Duration::from_secs(5);
 
 #[test]
 fn others_act_for_a_region_that_stops_and_it_acknowledges_nothing_stale_when_it_goes_on() {
-    // It begins with what a region does in the second before its lease ends, and what others do soon after. A busy machine may miss that,
-    // and gets another world.
-    let mut missed = Vec::new();
-    while let Err(why) = tell() {
-        missed.push(why);
-        assert!(missed.len() < 5, "{missed:#?}");
-    }
-}
-
-/// The whole story; or what was late in its beginning.
-fn tell() -> Result<(), String> {
     let world = crate::spec("na,eu,apac", 3).dev();
     write_under_leases(&world);
     log_in(&world);
-    an_heir_acts_within_the_lease_and_a_moment(&world)?;
+    an_heir_acts_within_the_lease_and_a_moment(&world);
     what_was_written_before_is_there(&world);
     what_goes_on_acknowledges_nothing_stale(&world);
     what_lost_is_shown_in_every_region(&world);
-    Ok(())
 }
 
 /// What the node with this Redis port says of region `name`.
@@ -51,9 +39,8 @@ fn region(world: &Cluster, port: u16, name: &str) -> Value {
 
 fn write_under_leases(world: &Cluster) {
     until("the regions agree", || region(world, eu(0), "apac")["phase"] == "serving");
-    // While nodes start, the measured round trips may be too long for this lease.
-    until("the lease is accepted", || {
-        world.run(&["region", "policy", "--failover", "automatic", "--failback", "operator", "--lease", "2s"]).code == 0
+    until("the policy is accepted", || {
+        world.run(&["region", "policy", "--failover", "automatic", "--failback", "operator"]).code == 0
     });
     for name in ["na", "eu", "apac"] {
         until("a region writes under leases", || region(world, eu(0), name)["leased"] == true);
@@ -67,7 +54,7 @@ fn log_in(world: &Cluster) {
     }
 }
 
-fn an_heir_acts_within_the_lease_and_a_moment(world: &Cluster) -> Result<(), String> {
+fn an_heir_acts_within_the_lease_and_a_moment(world: &Cluster) {
     until("eu holds what na has written", || world.redis_at(eu(1), "DBSIZE") == ":20");
     let parted = Instant::now();
     // Written and acknowledged while na has its lease still, and heard of by nobody else.
@@ -75,10 +62,7 @@ fn an_heir_acts_within_the_lease_and_a_moment(world: &Cluster) -> Result<(), Str
         world.dev(&["wan", "cut", pair]).done();
     }
     let unheard = world.redis_at(na(0), "SET sess:4 unheard EX 3600");
-    if unheard != "+OK" {
-        assert!(unheard.starts_with("-CLUSTERDOWN"), "{unheard}");
-        return Err(format!("a region that is cut off acknowledges nothing {:?} later: {unheard}", parted.elapsed()));
-    }
+    assert_eq!(unheard, "+OK", "{:?} after the cut", parted.elapsed());
     world.dev(&["stop", "na"]).prints(0, &["na-2 is frozen"]);
     let lost = Instant::now();
     let stolen = world.redis_at(eu(0), "SET sess:0 stolen EX 3600");
@@ -86,14 +70,11 @@ fn an_heir_acts_within_the_lease_and_a_moment(world: &Cluster) -> Result<(), Str
     assert_eq!(world.served_at(eu(0), "SET sess:0 second EX 3600"), "+OK", "somebody writes sessions of na");
     let took = lost.elapsed();
     eprintln!("sessions of na are writable {took:?} after it was stopped");
-    if took >= LEASE + SLACK {
-        return Err(format!("nobody has acted for a region that is lost for {took:?}"));
-    }
+    assert!(took < LEASE + SLACK, "the failover took {took:?}");
     until("it is known who acts, and what may be missing", || {
         let na = region(world, eu(0), "na");
         na["phase"] == "open" && na["away"] == true && na["cut"].as_array().is_some_and(|cut| !cut.is_empty())
     });
-    Ok(())
 }
 
 fn what_was_written_before_is_there(world: &Cluster) {

@@ -6,10 +6,7 @@ use crate::{
 };
 use futures::future::join_all;
 use sojourn_cluster::backend::REQUEST_TIMEOUT;
-use sojourn_test_kit::{
-    cluster::in_process::{NODES, Region},
-    in_one_of,
-};
+use sojourn_test_kit::cluster::in_process::{NODES, Region};
 use std::{
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
     time::Instant,
@@ -288,14 +285,9 @@ async fn scripts_of_all_nodes_lose_no_update(region: &Region) {
     check_count(region, "total", EACH * 4 * 2, in_doubt).await;
 }
 
+/// Clients at all nodes add to one number without a pause. None is left behind, whichever node leads its shard.
 async fn scripts_of_all_nodes_take_turns(region: &Region) {
-    let works = async |number| take_turns(region, &format!("turns:{number}")).await;
-    in_one_of(TRIES, "the region has no leader for too long", works).await;
-}
-
-/// Clients at all nodes add to one number without a pause. None is left behind, whichever node leads its shard; or `false` if nobody has
-/// led it for so long that some were refused, who fall behind.
-async fn take_turns(region: &Region, key: &str) -> bool {
+    let key = "turns";
     const CLIENTS: usize = 3 * NODES;
     const EACH: usize = 20;
     let clients = Client::connect_all(region, CLIENTS).await;
@@ -313,8 +305,7 @@ async fn take_turns(region: &Region, key: &str) -> bool {
     };
     let in_doubt: usize = join_all(clients.into_iter().enumerate().map(add)).await.into_iter().sum();
     check_count(region, key, added.iter().map(|added| added.load(Relaxed)).sum(), in_doubt).await;
-    assert!(in_doubt > 0 || added.iter().all(|added| added.load(Relaxed) < EACH * 4), "{added:?}");
-    in_doubt == 0
+    assert!(added.iter().all(|added| added.load(Relaxed) < EACH * 4), "{added:?}");
 }
 
 /// Money moves between two accounts while scripts that only read count it.
@@ -387,18 +378,12 @@ async fn transactions_run_in_order_if_scripts_use_several_shards(region: &Region
     }
 }
 
+/// Scripts on different keys run beside each other; each still sees what came before it.
 async fn pipelined_scripts_keep_their_order(region: &Region) {
-    let works = async |number| keep_their_order(region, number).await;
-    in_one_of(TRIES, "the region has no leader for too long, or a script no processor", works).await;
-}
-
-/// Scripts on different keys run beside each other; each still sees what came before it. Or `false` if this machine stood still, so that
-/// some were not run.
-async fn keep_their_order(region: &Region, number: usize) -> bool {
     const APPEND: &str = "return redis.call('append', KEYS[1], ARGV[1])";
     const ROUNDS: usize = 5;
     let mut client = Client::connect(region.resp(2)).await;
-    let keys: Vec<String> = (0..20).map(|line| format!("line:{number}:{line}")).collect();
+    let keys: Vec<String> = (0..20).map(|line| format!("line:{line}")).collect();
     let mut bytes = Vec::new();
     for _ in 0..ROUNDS {
         for key in &keys {
@@ -407,17 +392,8 @@ async fn keep_their_order(region: &Region, number: usize) -> bool {
             bytes.extend(request(&[b"STRLEN", key.as_bytes()]));
         }
     }
-    let asked = Instant::now();
     client.send_raw(&bytes).await;
     let replies: Vec<String> = client.replies(ROUNDS * keys.len() * 3).await.iter().map(|reply| shown(reply)).collect();
-    let is_late = |reply: &String| {
-        let has_no_leader =
-            (reply.starts_with("-CLUSTERDOWN") || reply.starts_with("-INDOUBT")) && asked.elapsed() >= REQUEST_TIMEOUT;
-        has_no_leader || reply.starts_with(PAUSED)
-    };
-    if replies.iter().any(is_late) {
-        return false;
-    }
     let mut replies = replies.into_iter();
     for round in 0..ROUNDS {
         for key in &keys {
@@ -426,7 +402,6 @@ async fn keep_their_order(region: &Region, number: usize) -> bool {
             }
         }
     }
-    true
 }
 
 async fn scripts_end_in_time_and_without_a_trace(region: &Region) {

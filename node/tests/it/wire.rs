@@ -30,8 +30,6 @@ pub const NOT_OPENED: &str =
 pub struct Client {
     stream: TcpStream,
     received: Vec<u8>,
-    /// Whether a request was sent again, so that it may have been done twice.
-    pub has_repeated: bool,
 }
 
 impl Client {
@@ -39,7 +37,7 @@ impl Client {
     pub async fn connect(address: SocketAddr) -> Self {
         let stream = TcpStream::connect(address).await.expect("the endpoint takes connections");
         stream.set_nodelay(true).expect("a socket");
-        Self { stream, received: Vec::new(), has_repeated: false }
+        Self { stream, received: Vec::new() }
     }
 
     /// So many connections, to the nodes of a region in turn.
@@ -118,7 +116,6 @@ impl Client {
                 return reply;
             }
             eprintln!("{} is sent again: {}", shown(words[0]), shown(&reply));
-            self.has_repeated = true;
         }
     }
 

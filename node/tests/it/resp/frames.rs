@@ -1,7 +1,7 @@
 //! Requests as bytes: pipelines, inline commands, bad frames, sizes of ids, and clients that stop reading or sending.
 
 use crate::wire::{Client, request, shown, words};
-use sojourn_test_kit::{cluster::in_process::Region, in_one_of};
+use sojourn_test_kit::cluster::in_process::Region;
 use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -214,12 +214,6 @@ async fn a_client_may_send_a_long_pipeline_before_it_reads(region: &Region) {
 
 /// Two ask for what takes a while to be refused, as nobody leads. One hangs up: its request is given up before the other's.
 async fn what_cannot_be_done_is_given_up_with_its_client(region: &Region) {
-    // If this machine stands still until the refusal is due, nobody can tell which came first.
-    let why = "what a client asked for that has hung up is tried until it is refused";
-    in_one_of(10, why, async |_| is_given_up_first(region).await).await;
-}
-
-async fn is_given_up_first(region: &Region) -> bool {
     let mut clients = [Client::connect(region.resp(0)).await, Client::connect(region.resp(0)).await];
     for (client, name) in clients.iter_mut().zip(["leaves", "waits"]) {
         client.expect(&format!("CLIENT SETNAME {name}"), "+OK").await;
@@ -237,20 +231,14 @@ async fn is_given_up_first(region: &Region) -> bool {
         refusal = waiting.reply() => (false, refusal),
     };
     assert!(refusal.starts_with(b"-CLUSTERDOWN"), "{}", shown(&refusal));
-    is_first
+    assert!(is_first, "the request of a client that had hung up was tried until its deadline");
 }
 
 /// The second request comes when the node has begun to look whether its client has hung up, a second after the first.
 async fn what_comes_while_an_answer_takes_long_is_answered_after_it(region: &Region) {
     let mut client = Client::connect(region.resp(0)).await;
-    for tries_left in (0..10).rev() {
-        client.send_raw(&request(&[b"SET", b"late", b"patient"])).await;
-        if client.is_silent_for(Duration::from_millis(1500)).await {
-            break;
-        }
-        assert!(tries_left > 0, "nobody leads, which takes longer to be told");
-        client.reply().await;
-    }
+    client.send_raw(&request(&[b"SET", b"late", b"patient"])).await;
+    assert!(client.is_silent_for(Duration::from_millis(1500)).await, "a write waits for a leader");
     client.send_raw(&request(&[b"PING"])).await;
     assert!(client.reply().await.starts_with(b"-CLUSTERDOWN"));
     assert_eq!(client.reply().await, b"+PONG\r\n");

@@ -4,10 +4,8 @@
 
 use super::same::Compared;
 use crate::wire::{Client, parts, request, shown, words};
-use sojourn_cluster::backend::REQUEST_TIMEOUT;
 use sojourn_test_kit::{
     cluster::in_process::{NODES, Region},
-    in_one_of,
     servers::Server,
 };
 use std::time::{Duration, Instant};
@@ -169,13 +167,12 @@ fn bytes_of(command: &str) -> Vec<u8> {
 async fn random_commands_are_answered_as_redis_does() {
     let Some(redis) = crate::redis_server() else { return };
     let region = Region::start().await;
-    let compare = async |_| is_compared(Client::connect_all(&region, NODES).await, &redis, LONG_CHUNKS).await;
-    in_one_of(5, "the region does not answer everything", compare).await;
+    compare(Client::connect_all(&region, NODES).await, &redis, LONG_CHUNKS).await;
     region.stop().await;
 }
 
-/// Compares all answers; or `false` if the region had no leader for so long that one of them was refused.
-pub async fn is_compared(mut nodes: Vec<Client>, redis: &Server, (chunks, length): Chunks) -> bool {
+/// Sends the same random commands to these nodes in turn and to Redis, and compares all replies.
+pub async fn compare(mut nodes: Vec<Client>, redis: &Server, (chunks, length): Chunks) {
     let given = std::env::var("SOJOURN_SEED").ok().and_then(|seed| seed.parse().ok());
     // The same commands every time, unless somebody asks for others.
     let seed = given.unwrap_or(5989);
@@ -202,17 +199,12 @@ pub async fn is_compared(mut nodes: Vec<Client>, redis: &Server, (chunks, length
         redis.send_raw(&bytes).await;
         let (ours, theirs) = if in_multi {
             let (ours, theirs) = (after_queued(node, length).await, after_queued(&mut redis, length).await);
-            if is_refused(&ours, asked) {
-                return false;
-            }
+            assert!(ours.starts_with(b"*"), "SOJOURN_SEED={seed}, chunk {chunk}: {}", shown(&ours));
             let owned = |reply: &[u8]| parts(reply).into_iter().map(<[u8]>::to_vec).collect::<Vec<_>>();
             (owned(&ours), owned(&theirs))
         } else {
             (node.replies(length).await, redis.replies(length).await)
         };
-        if ours.iter().any(|reply| is_refused(reply, asked)) {
-            return false;
-        }
         late = late.max(asked.elapsed());
         for (at, (compared, command)) in commands.iter().enumerate() {
             assert!(
@@ -223,13 +215,6 @@ pub async fn is_compared(mut nodes: Vec<Client>, redis: &Server, (chunks, length
             );
         }
     }
-    true
-}
-
-/// Whether it was refused after a node has looked for a leader for as long as nodes do, or because another region was too slow.
-fn is_refused(reply: &[u8], asked: Instant) -> bool {
-    let cause = reply.strip_prefix(b"-CLUSTERDOWN ").or(reply.strip_prefix(b"-INDOUBT "));
-    cause.is_some_and(|cause| cause.starts_with(b"region") || asked.elapsed() >= REQUEST_TIMEOUT)
 }
 
 async fn after_queued(client: &mut Client, length: usize) -> Vec<u8> {

@@ -7,7 +7,6 @@ use super::{
 use crate::wire::{Client, words};
 use sojourn_test_kit::{
     cluster::{eu, na},
-    in_one_of,
     servers::Server,
 };
 use std::net::SocketAddr;
@@ -28,14 +27,11 @@ async fn three_regions_answer_as_one_redis_does() {
     for table in [commands, include_str!("scripts.txt"), include_str!("spring.txt")] {
         spread_table(&regions, &redis, table).await;
     }
-    let compare = async |_| {
-        let mut clients = Vec::new();
-        for region in regions {
-            clients.push(Client::connect(region).await);
-        }
-        random::is_compared(clients, &redis, random::SHORT_CHUNKS).await
-    };
-    in_one_of(2, "a command was refused", compare).await;
+    let mut clients = Vec::new();
+    for region in regions {
+        clients.push(Client::connect(region).await);
+    }
+    random::compare(clients, &redis, random::SHORT_CHUNKS).await;
 }
 
 async fn spread_table(regions: &[SocketAddr], redis: &Server, table: &str) {

@@ -130,18 +130,12 @@ impl Both {
     }
 }
 
-/// Compares what `ask` asks of servers without keys. Begins anew if something differs that may have been done twice: a command is sent
-/// again if this machine has stood still for so long that nobody led.
+/// Compares what `ask` asks of servers without keys.
 pub async fn compare(region: &Region, node: usize, redis: &Server, ask: impl AsyncFn(&mut Both)) {
-    for _try in 0..5 {
-        let mut both = Both::connect(region.resp(node), redis).await;
-        both.ask(Compared::Exactly, "FLUSHALL", "at first").await;
-        ask(&mut both).await;
-        if both.differences.is_empty() || !both.ours.has_repeated {
-            return both.assert_same();
-        }
-    }
-    panic!("each time, the region has no leader for too long");
+    let mut both = Both::connect(region.resp(node), redis).await;
+    both.ask(Compared::Exactly, "FLUSHALL", "at first").await;
+    ask(&mut both).await;
+    both.assert_same();
 }
 
 /// A region that keeps a key without an expiry as long as Redis does.
