@@ -16,6 +16,7 @@ mod ports;
 mod programs;
 pub mod released;
 pub mod servers;
+pub mod skipped;
 mod usage;
 mod waiting;
 #[cfg(feature = "cluster")]
@@ -24,7 +25,8 @@ pub mod workload;
 pub use child::{Child, Launch};
 pub use http::{Request, Response, http_get};
 pub use ports::{free_addresses, free_ports};
-pub use programs::{Attended, Said, required, run, said, skip, tool, workspace};
+pub use programs::{Attended, Said, required, run, said, tool, workspace};
+pub use skipped::skip;
 pub use usage::{Usage, context_switches, cpu_times, forget_peak, usage};
 pub use waiting::{
     PATIENCE, eventually, retried, until, until_done, until_found, until_ok, until_seen, wait_until, within,

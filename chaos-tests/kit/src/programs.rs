@@ -1,9 +1,9 @@
 //! Finds programs, runs them and hears what they say.
 
+use crate::skip;
 use anyhow::{Context, ensure};
 use std::{
     env, fs,
-    io::{Write, stderr},
     path::{Path, PathBuf},
     process::{self, Command, Output},
 };
@@ -29,18 +29,9 @@ pub fn tool(name: &str) -> Option<PathBuf> {
 pub fn required(name: &str) -> Option<PathBuf> {
     let program = tool(name);
     if program.is_none() {
-        skip(&format!("{name} is not installed; docs/testing.md says what tests need"));
+        skip(&format!("{name} is not installed"));
     }
     program
-}
-
-/// Says why this machine cannot run a test.
-///
-/// # Panics
-/// Under CI, whose machine has to.
-pub fn skip(why: &str) {
-    assert!(env::var_os("CI").is_none(), "{why}");
-    let _unread = writeln!(stderr(), "skipped: {why}");
 }
 
 /// What a program said.

@@ -8,7 +8,7 @@ use sojourn_test_kit::{
     Said,
     client::transient::is_transient,
     cluster::{Cluster, Spec},
-    said,
+    said, skip,
 };
 use std::{
     net::Ipv4Addr,
@@ -158,7 +158,7 @@ fn outside() -> Option<Ipv4Addr> {
 
 #[tokio::test]
 async fn the_first_admin_is_created_wherever_the_node_listens() {
-    let Some(outside) = outside() else { return eprintln!("SKIPPED: this machine has no address but the loopback") };
+    let Some(outside) = outside() else { return skip("this machine needs an address besides the loopback") };
     let directory = certified(&outside.to_string());
     let [certificate, key] = ["node.pem", "node.key"].map(|name| directory.path().join(name).display().to_string());
     let flags = ["--client-tls-certificate", &certificate, "--client-tls-key", &key];
