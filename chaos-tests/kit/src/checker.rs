@@ -11,7 +11,7 @@ pub enum Violation {
     Revived,
     /// It is missing although nobody logged out.
     LoggedOut,
-    /// The reply is malformed, a permanent error, or a value that nobody wrote.
+    /// The reply is malformed, a permanent error, or a value that nobody wrote or whose write was refused.
     InvalidReply,
 }
 
@@ -22,7 +22,7 @@ pub enum Violation {
 pub fn check(history: &History, event: &Event) -> Result<(), Violation> {
     use Operation::{Delete, Read, Save, Touch, Update};
     let missing = match (event.operation, &event.outcome) {
-        (_, Outcome::Unknown(_)) | (Save(_) | Delete, Outcome::Done) => return Ok(()),
+        (_, Outcome::Refused(_) | Outcome::Unknown(_)) | (Save(_) | Delete, Outcome::Done) => return Ok(()),
         (Read, Outcome::Found(version)) => missing_writes(history, Some(*version)),
         (Read | Touch | Update(_), Outcome::Missing) => missing_writes(history, None),
         (Touch | Update(_), Outcome::Done) => acknowledged_since(history, |version| version.is_some()),
@@ -86,11 +86,17 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_write_may_have_been_applied_until_another_is_acknowledged() {
+    fn a_write_that_timed_out_may_have_been_applied_until_another_is_acknowledged() {
         let events = [(Save(1), Done), (Save(2), TIMEOUT), (Delete, TIMEOUT), (Save(3), Done)];
         assert_eq!(reads(&history(&events[..2])), [Some(LoggedOut), None, None, Some(InvalidReply)]);
         assert_eq!(reads(&history(&events[..3])), [None, None, None, Some(InvalidReply)]);
         assert_eq!(reads(&history(&events)), [Some(LoggedOut), Some(LostWrite), Some(LostWrite), None]);
+    }
+
+    #[test]
+    fn a_refused_write_was_not_applied() {
+        let refused = history(&[(Save(1), Done), (Save(2), Refused(String::new())), (Delete, Refused(String::new()))]);
+        assert_eq!(reads(&refused), [Some(LoggedOut), None, Some(InvalidReply), Some(InvalidReply)]);
     }
 
     #[test]

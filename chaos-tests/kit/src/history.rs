@@ -43,7 +43,9 @@ pub enum Outcome {
     Found(u64),
     /// The session does not exist.
     Missing,
-    /// A transient error or a failed connection. A write may have been applied.
+    /// A transient error, which means that a write was not applied.
+    Refused(String),
+    /// A timeout, a failed connection, or an error that says that a write may have been applied.
     Unknown(String),
     /// Any other error, or a malformed reply or value.
     Invalid(String),
@@ -65,7 +67,8 @@ pub struct Event {
 impl Event {
     /// Whether it changed the session's value, or may have.
     pub fn is_write(&self) -> bool {
-        !matches!(self.operation, Operation::Read | Operation::Touch) && self.outcome != Outcome::Missing
+        !matches!(self.operation, Operation::Read | Operation::Touch)
+            && !matches!(self.outcome, Outcome::Missing | Outcome::Refused(_))
     }
 
     /// When it was acknowledged, if it was.
@@ -110,7 +113,7 @@ impl History {
         self.version
     }
 
-    /// The writes, acknowledged or not.
+    /// The writes that were acknowledged or have an unknown outcome.
     pub fn writes(&self) -> impl DoubleEndedIterator<Item = &Event> {
         self.events.iter().filter(|event| event.is_write())
     }

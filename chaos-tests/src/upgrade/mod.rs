@@ -10,14 +10,16 @@ use sojourn_admin::api::Upgrade;
 use sojourn_test_kit::{
     client::{
         admin::{self, AGREED_MAX},
+        outcome::Wording,
         resp::Reply,
     },
     cluster::{Cluster, Node, Region, Spec, sojourn_binary},
     released, until_done, wait_until,
-    workload::{LogoutWay, Report, Workload},
+    workload::{self, LogoutWay, Options, Report, User, Workload},
 };
 use std::{
     io::{Write, stdout},
+    ops::Range,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -61,7 +63,7 @@ pub fn run(args: &UpgradeArgs) -> anyhow::Result<()> {
 pub fn upgrade_region(from: Option<&Path>, users: usize, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Report> {
     let builds = Builds::find(from)?;
     let mut region = Region::start(&builds.earlier_region())?;
-    let visitors = Workload::start(0..users, region.nodes(), LogoutWay::PLAIN)?;
+    let visitors = start_visitors(0..users, &region)?;
     visitors.go_on()?;
     let mut report = Report::default();
     let there_and_back = [(0, true), (1, true), (1, false), (0, false), (0, true), (1, true), (2, true)];
@@ -90,15 +92,19 @@ pub fn upgrade_region(from: Option<&Path>, users: usize, tell: &mut dyn FnMut(&s
     Ok(report)
 }
 
-/// The same in a world of three regions, one after the other.
+fn start_visitors(numbers: Range<usize>, region: &Region) -> anyhow::Result<Workload> {
+    let options = Options { logouts: LogoutWay::PLAIN, wording: Wording::Legacy, ..Options::default() };
+    Workload::run(numbers.map(|number| User::new(number, region.nodes(), options)), workload::visit)
+}
+
+/// Upgrades a world of three regions, one after the other.
 ///
 /// # Errors
 /// See [`run`]; broken promises are in the report.
 pub fn upgrade_world(from: Option<&Path>, users: usize, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Report> {
     let builds = Builds::find(from)?;
     let mut world = Cluster::start(&builds.earlier_region().in_three_regions(Duration::ZERO))?;
-    let visit =
-        |(region, first): (&Region, usize)| Workload::start(first..first + users, region.nodes(), LogoutWay::PLAIN);
+    let visit = |(region, first): (&Region, usize)| start_visitors(first..first + users, region);
     let visitors: Vec<Workload> =
         world.regions().iter().zip((0..).step_by(users)).map(visit).collect::<anyhow::Result<_>>()?;
     let go_on = || visitors.iter().try_for_each(Workload::go_on);

@@ -3,5 +3,6 @@
 pub mod admin;
 pub mod cli;
 mod inline;
+pub mod outcome;
 pub mod resp;
 pub mod transient;

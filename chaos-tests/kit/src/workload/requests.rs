@@ -109,7 +109,11 @@ impl User {
 
     fn unless_error(&self, reply: Reply) -> Result<Reply, Outcome> {
         match reply {
-            Reply::ServerError(error) => Err(self.failure(said(&error), is_retryable)),
+            Reply::ServerError(error) => {
+                let error = said(&error);
+                let may_be_applied = self.options.wording.may_be_applied(&error);
+                Err(self.failure(error, is_retryable, may_be_applied))
+            }
             reply => Ok(reply),
         }
     }
@@ -118,15 +122,18 @@ impl User {
         match admin::request("POST", path, &body.to_string()).send(self.node().http) {
             Ok(response) if response.status == 200 => Outcome::Done,
             Ok(response) => {
-                self.failure(format!("{path} is answered with {}: {}", response.status, response.body), is_transient)
+                // The admin API answers 503 for a request that it could not finish, and may have begun.
+                let may_be_applied = response.status == 503 && !response.body.contains("(not applied)");
+                let error = format!("{path} is answered with {}: {}", response.status, response.body);
+                self.failure(error, is_transient, may_be_applied)
             }
             Err(error) => Outcome::Unknown(format!("{path}: {error}")),
         }
     }
 
-    fn failure(&self, error: String, may_retry: fn(&str) -> bool) -> Outcome {
+    fn failure(&self, error: String, may_retry: fn(&str) -> bool, may_be_applied: bool) -> Outcome {
         if may_retry(&error) || self.options.expected_errors.iter().any(|expected| error.contains(expected)) {
-            Outcome::Unknown(error)
+            if may_be_applied { Outcome::Unknown(error) } else { Outcome::Refused(error) }
         } else {
             Outcome::Invalid(error)
         }

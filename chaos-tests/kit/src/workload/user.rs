@@ -5,6 +5,7 @@ use crate::{
     checker::Violation,
     client::{
         admin::ASK_TIMEOUT,
+        outcome::Wording,
         resp::{Client, REFUSED_MAX},
     },
     cluster::Node,
@@ -41,6 +42,8 @@ pub struct Options {
     pub has_payloads: bool,
     /// Parts of errors that the scenario's faults cause, and that are retried like transient ones.
     pub expected_errors: &'static [&'static str],
+    /// How the oldest of the nodes words its errors.
+    pub wording: Wording,
     /// Whether a violation ends the run, or is only counted. An invalid reply always ends it.
     pub fails_fast: bool,
 }
@@ -54,6 +57,7 @@ impl Default for Options {
             lifetime: Duration::from_secs(3_600),
             has_payloads: false,
             expected_errors: &[],
+            wording: Wording::Explicit,
             fails_fast: true,
         }
     }
@@ -172,7 +176,9 @@ impl User {
         checked.map_err(|error| Failure::Fatal(error.context(format!("wrong reply from {address}"))))?;
         match (operation, outcome) {
             // This closes the connection, on which a reply may still arrive.
-            (_, Outcome::Unknown(error)) => return Err(Failure::Transient(error, sent.elapsed())),
+            (_, Outcome::Refused(error) | Outcome::Unknown(error)) => {
+                return Err(Failure::Transient(error, sent.elapsed()));
+            }
             (Operation::Save(_) | Operation::Update(_), Outcome::Done) => self.count_save(session, sent),
             (Operation::Delete, _) => self.progress.lock().session = None,
             _ => {}
