@@ -5,6 +5,7 @@ use super::{
     fault::Abilities,
     plan::Drill,
     rows::{self, Row},
+    topology::Sizes,
 };
 use anyhow::{Context, ensure};
 use clap::{Parser, value_parser};
@@ -56,6 +57,12 @@ pub struct FaultsArgs {
     /// Fail only on these checks. The others are still reported [default: all]
     #[arg(long, value_delimiter = ',')]
     pub(super) check: Vec<Check>,
+    /// Also fail if a drill is skipped, or stays inconclusive because the machine is too slow.
+    #[arg(long)]
+    pub(super) strict: bool,
+    /// Begin every cluster as one region, and add the others before the drill.
+    #[arg(long, conflicts_with = "witness")]
+    grown: bool,
     /// Use emulated links even if real TCP is available.
     #[arg(long)]
     pub(super) emulated: bool,
@@ -71,9 +78,8 @@ pub struct FaultsArgs {
 }
 
 impl FaultsArgs {
-    /// The nodes of the first region, and of each other one.
-    pub(super) fn sizes(&self) -> (usize, usize) {
-        (self.nodes.into(), self.other_nodes.map_or(self.nodes, |other| other.min(self.nodes)).into())
+    pub(super) fn sizes(&self) -> Sizes {
+        Sizes { first: self.nodes.into(), others: self.other_nodes.unwrap_or(self.nodes).min(self.nodes).into() }
     }
 
     /// The drills of a round, counted from 0.
@@ -89,6 +95,7 @@ impl FaultsArgs {
         } else {
             self.rows()?.into_iter().map(|row| Drill::of(row, abilities.nodes, random)).collect()
         };
+        drills.iter_mut().for_each(|drill| drill.is_grown |= self.grown);
         if self.witness {
             drills = drills.iter().flat_map(Drill::at_each_site).collect();
         }

@@ -88,14 +88,19 @@ impl Balancer {
         }
         hosts.shuffle(&mut rand::rng());
         for host in hosts {
-            if let Some(stream) = self.pooled(host) {
-                return Ok(Connection { host, stream });
-            }
-            if let Ok(Ok(stream)) = timeout(CONNECT_TIMEOUT, self.operator.0.connect(host)).await {
-                return Ok(Connection { host, stream });
+            if let Ok(connection) = self.connect_to(host).await {
+                return Ok(connection);
             }
         }
         bail!("no node accepts connections")
+    }
+
+    pub async fn connect_to(&self, host: Host) -> anyhow::Result<Connection> {
+        let stream = match self.pooled(host) {
+            Some(stream) => stream,
+            None => timeout(CONNECT_TIMEOUT, self.operator.0.connect(host)).await??,
+        };
+        Ok(Connection { host, stream })
     }
 
     pub fn release(&self, Connection { host, stream }: Connection) {
@@ -114,22 +119,28 @@ impl Balancer {
     }
 }
 
+/// An error that the node has sent, unlike a timeout or a broken connection.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct ErrorReply(pub String);
+
 pub struct Connection {
     pub host: Host,
     stream: TcpStream,
 }
 
 impl Connection {
-    /// One attempt. After an error, the connection must be dropped.
+    /// One attempt. An error among the replies of `EXEC` fails it too. After a timeout, the connection must be dropped.
     pub async fn call(&mut self, command: &[&[u8]]) -> anyhow::Result<Reply> {
         let mut input = Vec::with_capacity(2048);
-        match timeout(CLIENT_TIMEOUT, exchange(&mut self.stream, &mut input, command))
-            .await
-            .ok()
-            .context("timeout")??
-        {
-            Reply::ServerError(error) => bail!(said(&error)),
-            reply => Ok(reply),
+        let exchanged = timeout(CLIENT_TIMEOUT, exchange(&mut self.stream, &mut input, command)).await;
+        let reply = exchanged.ok().context("timeout")??;
+        let parts = if let Reply::Array(parts) = &reply { &parts[..] } else { std::slice::from_ref(&reply) };
+        for part in parts {
+            if let Reply::ServerError(error) = part {
+                bail!(ErrorReply(said(error)));
+            }
         }
+        Ok(reply)
     }
 }

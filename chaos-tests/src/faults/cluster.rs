@@ -1,14 +1,17 @@
 //! The node processes of a drill: any `sojourn` binary, with a new cluster's defaults and mutual TLS between nodes.
 
 use super::{
+    balancer::Balancer,
     mounts::{self, Disk},
     network::{Network, Port, Transport},
-    operator::poll,
+    operator::{Operator, SETTLE_TIMEOUT, poll},
     topology::{Host, REGIONS},
 };
 use anyhow::{Context, ensure};
+use futures::future::try_join_all;
 use parking_lot::Mutex;
 use rustix::process::Signal;
+use serde_json::json;
 use sojourn_node::config::environment_name;
 use sojourn_test_kit::{Child, Launch, run};
 use std::{
@@ -27,6 +30,10 @@ pub struct Cluster {
     pub network: Arc<Network>,
     /// What nodes run from their next start on.
     pub program: PathBuf,
+    /// Whether the first region once ran alone.
+    pub is_grown: bool,
+    /// Whether it still does.
+    is_single_region: bool,
     id: u128,
     // In the order in which they end.
     processes: Mutex<BTreeMap<Host, Child>>,
@@ -35,12 +42,14 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts all nodes, without waiting for them.
-    pub fn launch(network: Arc<Network>, program: &Path, mounts: Option<mounts::Private>) -> anyhow::Result<Self> {
+    /// Creates the certificates and disks. No node runs yet.
+    pub fn prepare(network: Arc<Network>, program: &Path, mounts: Option<mounts::Private>) -> anyhow::Result<Self> {
         network.reset()?;
         let mut cluster = Self {
             network,
             program: program.to_owned(),
+            is_grown: false,
+            is_single_region: false,
             id: rand::random_range(1..=u128::MAX),
             processes: Mutex::default(),
             disks: BTreeMap::new(),
@@ -56,8 +65,26 @@ impl Cluster {
                 cluster.disks.insert(host, mounts.disk(cluster.file(&host.to_string()))?);
             }
         }
-        cluster.start(&cluster.hosts())?;
         Ok(cluster)
+    }
+
+    /// Starts the first region alone and uses it. Then adds the others as `docs/regions.md` says, and makes failover automatic.
+    pub async fn grow(&mut self) -> anyhow::Result<()> {
+        let (operator, first) = (Operator(self.network.clone()), Vec::from_iter(self.network.hosts_of(0)));
+        self.is_single_region = true;
+        self.start(&first)?;
+        let balancer = Balancer::new(operator.clone());
+        let log_in = async || balancer.connect(0).await?.call(&[b"SET", b"early", b"user", b"EX", b"3600"]).await;
+        poll(SETTLE_TIMEOUT, log_in).await.or_else(|error| self.check_running().and(Err(error)))?;
+        drop(balancer);
+        // Operators configure their namespace, and one that nobody has touched would get the defaults of the larger cluster anyway.
+        let node = self.network.address(first[0], Port::Http).to_string();
+        let words = ["namespace", "set", "default", "--idle-timeout", "2h", "--node", &node];
+        run(Command::new(&self.program).args(words))?;
+        try_join_all(first.iter().map(|host| self.stop(*host))).await?;
+        (self.is_single_region, self.is_grown) = (false, true);
+        self.start(&self.hosts())?;
+        operator.insist(first[0], "/v1/regions/policy", &json!({ "failover": "automatic" })).await
     }
 
     pub fn hosts(&self) -> Vec<Host> {
@@ -158,7 +185,7 @@ impl Cluster {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let path = |name: &str| self.file(name).display().to_string();
         let listen = |port| network.address(host, port).to_string();
-        vec![
+        let mut settings = vec![
             ("node.name", host.to_string()),
             ("node.id", (host.node + 1).to_string()),
             // Earlier releases ignore these two.
@@ -180,11 +207,13 @@ impl Cluster {
             ("tls.authority", path("tls/authority.pem")),
             ("tls.certificate", path(&format!("tls/{host}.pem"))),
             ("tls.key", path(&format!("tls/{host}.key"))),
-            match &network.transport {
+            match &*network.transport {
                 // Only the run can reach these addresses.
                 Transport::Real(_) => ("insecure", "true".to_owned()),
                 Transport::Emulated(proxies) => ("world.proxy", proxies.proxy(host.region).to_string()),
             },
-        ]
+        ];
+        settings.retain(|(key, _)| !self.is_single_region || !matches!(*key, "world.regions" | "world.proxy"));
+        settings
     }
 }

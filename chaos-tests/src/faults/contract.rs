@@ -34,6 +34,11 @@ pub enum Check {
 impl Check {
     pub const HARMS: [Self; 5] =
         [Self::UndoneLogout, Self::LostSave, Self::ForcedLogout, Self::FailedPage, Self::SlowPage];
+
+    /// Whether a machine that is too slow can cause a violation.
+    pub fn depends_on_speed(self) -> bool {
+        !matches!(self, Self::UndoneLogout | Self::LostSave)
+    }
 }
 
 impl fmt::Display for Check {
@@ -46,7 +51,10 @@ impl fmt::Display for Check {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Errors {
     None,
-    Logins,
+    /// Logins, and pages that create another key after they have read their session.
+    NewKeys,
+    /// Logins, and saves of any key. Reads of sessions and logouts may not.
+    Saves,
     /// Those that are sent to the troubled region. Through other regions, they wait for its successor.
     InRegion,
     Any,
@@ -103,7 +111,8 @@ impl Contract {
     pub const REGION_LOSS: Self = Self { served_within_s: Some(FAILOVER_S_MAX), ..Self::LONG_OUTAGE };
     pub const UNSTABLE_REGION: Self = Self { errors: Errors::Any, readiness: Readiness::Any, ..Self::LONG_OUTAGE };
     pub const PARTIAL_LOSS: Self = Self { served_within_s: Some(15.0), ..Self::UNSTABLE_REGION };
-    pub const OVERLOAD: Self = Self { errors: Errors::Logins, normal_within_s: Some(5.0), ..Self::WAIT };
+    pub const OVERLOAD: Self = Self { errors: Errors::NewKeys, normal_within_s: Some(5.0), ..Self::WAIT };
+    pub const OVERLOAD_BY_SAVES: Self = Self { errors: Errors::Saves, ..Self::OVERLOAD };
     /// Writes fail until there is space, as `docs/guarantees.md` says.
     pub const FULL_DISK: Self = Self { errors: Errors::Any, ..Self::WAIT };
     pub const SAFETY: Self = Self { is_safety_only: true, ..Self::UNSTABLE_REGION };

@@ -1,7 +1,7 @@
 //! The faults and planned operations, as data: whom each affects, and what it needs.
 
 use super::{
-    load::Noise,
+    load::{Noise, Sessions},
     network::{Disconnect, Impairment, Path, wan_paths},
     topology::{Host, Place, REGIONS, next_region},
 };
@@ -28,7 +28,7 @@ pub enum Fault {
     FullDisk(usize),
     /// Writes so many megabytes.
     Bulk(usize),
-    Spike,
+    Spike(Sessions),
     Neighbour(Noise),
     TransferLeader,
     MoveSessions,
@@ -140,7 +140,7 @@ impl Fault {
             self,
             Self::Bulk(_)
                 | Self::FullDisk(_)
-                | Self::Spike
+                | Self::Spike(_)
                 | Self::AddShards(_)
                 | Self::Neighbour(Noise::Flood | Noise::Scans)
                 | Self::Upgrade
@@ -148,6 +148,11 @@ impl Fault {
                 | Self::Drop(_, Disconnect::Forget)
                 | Self::Drop(Links::LocalPeers, _)
         )
+    }
+
+    /// Whether it takes all the CPU that it can get, on any machine.
+    pub fn saturates_cpu(self) -> bool {
+        matches!(self, Self::Spike(_) | Self::Neighbour(_) | Self::FullDisk(_) | Self::Bulk(100..))
     }
 
     fn links(self) -> Option<Links> {

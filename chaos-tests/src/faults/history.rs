@@ -1,9 +1,10 @@
 //! What happened during one drill: all that the judge sees. Times are seconds since its start.
 
-use super::topology::Host;
+use super::{apps::App, topology::Host};
 use parking_lot::{Mutex, MutexGuard};
 use serde::Serialize;
 use std::{
+    collections::BTreeMap,
     sync::Arc,
     time::{Instant, SystemTime, UNIX_EPOCH},
 };
@@ -50,6 +51,7 @@ pub struct Session {
     pub key: String,
     pub home: usize,
     pub habit: Habit,
+    pub app: App,
     /// Whether the user's framework drops the cookie when it cannot read the session, as Django does.
     pub drops_cookie: bool,
     pub pages: Vec<Page>,
@@ -59,7 +61,7 @@ pub struct Session {
 pub enum Action {
     /// Checks that the id is unused, and saves a cart with item 0.
     Login,
-    /// Reads the cart, and saves it with this item added.
+    /// Reads the cart, and saves it with this item added or does what its [`App`] does instead.
     Save(usize),
     /// Reads the session and deletes it.
     Logout,
@@ -69,11 +71,56 @@ pub enum Action {
     Audit,
 }
 
+impl Action {
+    /// What a save adds to the cart.
+    pub fn item(self) -> Option<usize> {
+        match self {
+            Self::Login => Some(0),
+            Self::Save(item) => Some(item),
+            Self::Logout | Self::Replay | Self::Audit => None,
+        }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub enum Read {
     Cart(Vec<usize>),
     Missing,
     Failed,
+    /// The page failed before, while it took the session's lock.
+    Skipped,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub enum Outcome {
+    Acknowledged,
+    /// Any error that does not say otherwise, or a condition that was not met.
+    NotApplied,
+    /// A timeout, a broken connection, or an error that says so.
+    Unknown,
+}
+
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct Write {
+    pub outcome: Outcome,
+    pub ended: f64,
+}
+
+/// A user's values besides the session, by name. A member of a set is 1.
+pub type Cells = BTreeMap<&'static str, i64>;
+
+#[derive(Clone, Copy, Debug, Serialize)]
+pub enum Change {
+    Add(&'static str, i64),
+    Set(&'static str, i64),
+    Delete(&'static str),
+}
+
+/// An atomic write to [`Cells`].
+#[derive(Clone, Debug, Serialize)]
+pub struct Update {
+    pub changes: Vec<Change>,
+    pub write: Write,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -83,12 +130,26 @@ pub struct Page {
     pub began: f64,
     pub ended: f64,
     pub read: Read,
-    /// Whether its write was acknowledged.
-    pub wrote: bool,
+    /// That of the session, if one was sent.
+    pub write: Option<Write>,
+    /// The user's other values before the updates, if the page has read them.
+    pub seen: Option<Cells>,
+    pub updates: Vec<Update>,
     pub error: Option<String>,
 }
 
 impl Page {
+    /// A page that has not sent anything yet.
+    pub fn begin(action: Action, via: Host, now: f64) -> Self {
+        let (read, updates) = (Read::Failed, Vec::new());
+        Self { action, via, began: now, ended: now, read, write: None, seen: None, updates, error: None }
+    }
+
+    /// Whether its write of the session was acknowledged.
+    pub fn wrote(&self) -> bool {
+        self.write.is_some_and(|write| write.outcome == Outcome::Acknowledged)
+    }
+
     pub fn seconds(&self) -> f64 {
         self.ended - self.began
     }

@@ -99,7 +99,7 @@ impl Injector<'_> {
                 cluster.start(&[host])?;
             }
             Fault::Bulk(megabytes) => self.generator(host).bulk(megabytes).await?,
-            Fault::Spike => self.generator(host).spike(length).await?,
+            Fault::Spike(sessions) => self.generator(host).spike(sessions, length).await?,
             Fault::Neighbour(noise) => self.generator(host).noise(noise, length).await?,
             Fault::TransferLeader => self.transfer_leader(host).await?,
             Fault::MoveSessions => self.move_sessions(at).await?,

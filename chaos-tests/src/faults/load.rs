@@ -28,6 +28,7 @@ const REQUESTS_MAX: u64 = 3_000_000;
 
 const BULK_VALUE_BYTES: usize = 10_000;
 const BULK_TIMEOUT: Duration = Duration::from_secs(120);
+const SAVED_SESSIONS: usize = 2_048;
 const SCANNED_KEYS: usize = 20_000;
 const SLOW_SCRIPT: &[u8] = b"local sum = 0 for i = 1, 5e6 do sum = sum + i end return sum";
 
@@ -37,6 +38,14 @@ pub enum Noise {
     Flood,
     Scans,
     Scripts,
+}
+
+/// Which sessions a spike saves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sessions {
+    New,
+    /// They compete with the users' own saves, which therefore may be refused.
+    Existing,
 }
 
 /// Sends to the nodes of one region, and counts in the history.
@@ -66,9 +75,13 @@ impl Generator<'_> {
         timeout(BULK_TIMEOUT, write).await.context("the bulk write did not finish")?
     }
 
-    /// Measures how many new sessions the region takes per second, then offers five times that in open loop.
-    pub async fn spike(&self, length: Duration) -> anyhow::Result<()> {
-        self.saturate("0", CALIBRATION, || (small_sessions(), PIPELINE)).await?;
+    /// Measures how many saves the region takes per second, then offers five times that in open loop.
+    pub async fn spike(&self, sessions: Sessions, length: Duration) -> anyhow::Result<()> {
+        let batch = match sessions {
+            Sessions::New => small_sessions,
+            Sessions::Existing => small_saves,
+        };
+        self.saturate("0", CALIBRATION, || (batch(), PIPELINE)).await?;
         let rate = SPIKE_FACTOR * self.counts().served as f64 / CALIBRATION.as_secs_f64();
         let offered = REQUESTS_MAX.min((rate * length.as_secs_f64()) as u64);
         self.recorder.lock().load = Load { offered, ..Load::default() };
@@ -81,7 +94,7 @@ impl Generator<'_> {
                 let mut ticks = interval(period);
                 for _ in 0..batches {
                     ticks.tick().await;
-                    requests.write_all(&small_sessions()).await?;
+                    requests.write_all(&batch()).await?;
                 }
                 anyhow::Ok(())
             };
@@ -186,8 +199,16 @@ fn small_sessions() -> Vec<u8> {
     new_sessions(PIPELINE, &[b'x'; 100])
 }
 
+fn small_saves() -> Vec<u8> {
+    sessions(rand::random_range(0..SAVED_SESSIONS / PIPELINE) as u64, PIPELINE, &[b'x'; 100])
+}
+
 fn new_sessions(count: usize, value: &[u8]) -> Vec<u8> {
-    let (prefix, mut batch) = (rand::random::<u64>(), Vec::new());
+    sessions(rand::random(), count, value)
+}
+
+fn sessions(prefix: u64, count: usize, value: &[u8]) -> Vec<u8> {
+    let mut batch = Vec::new();
     for number in 0..count {
         encode(&[b"SET", format!("load:{prefix:x}:{number}").as_bytes(), value, b"EX", b"3600"], &mut batch);
     }

@@ -1,8 +1,9 @@
 //! The drills, `chaos-tests faults`: what users notice of faults, on real nodes and real TCP. See `docs/drills.md`.
 //!
-//! `rows` pairs each `fault` with its `contract`. The `stage` runs it while `users` visit, and records a `history`. The `judge` counts
-//! the harm in it, and the `report` fails the run unless `expected_failures` names every violation.
+//! `rows` pairs each `fault` with its `contract`. The `stage` runs it while `users` load each `page` of their `apps`, and records a `history`.
+//! The `judge` counts the harm in it, and the `report` fails the run unless `expected_failures` names every violation.
 
+mod apps;
 mod arguments;
 mod balancer;
 mod cluster;
@@ -17,6 +18,7 @@ mod machine;
 mod mounts;
 mod network;
 mod operator;
+mod page;
 mod plan;
 mod report;
 mod rows;
@@ -45,6 +47,7 @@ use std::{
     time::{Duration, Instant},
 };
 use tokio::signal::unix::{SignalKind, signal};
+use topology::Sizes;
 
 /// Runs the drills and prints the report. The calling thread stays in the run's namespaces.
 ///
@@ -99,13 +102,19 @@ pub fn run(args: &FaultsArgs) -> anyhow::Result<()> {
         writeln!(stdout(), "{}", run.report)?;
         save(args.json.as_deref(), &serde_json::to_string_pretty(&run.report)?)?;
     }
-    played.and_then(|()| run.report.check())
+    played.and_then(|()| run.report.check(args.strict))
 }
 
 struct Run<'a> {
     args: &'a FaultsArgs,
     abilities: Abilities,
     report: Report,
+}
+
+struct Repeat {
+    number: usize,
+    drill: Drill,
+    sizes: Sizes,
 }
 
 impl Run<'_> {
@@ -116,10 +125,8 @@ impl Run<'_> {
             let (mut random, mut round, mut number) = (StdRng::seed_from_u64(seed), 0, 0);
             while round < rounds {
                 let drills = self.args.round(round, self.abilities, &mut random)?;
-                for drill in &drills {
-                    number += 1;
-                    self.drill(&mut stage, binary, number, drill).await;
-                }
+                self.round(&mut stage, binary, number + 1, &drills).await;
+                number += drills.len();
                 round += 1;
                 let ran_none = drills.iter().all(|drill| drill.lacks(self.abilities).is_some());
                 if binary == 0 && (ran_none || began.elapsed().as_secs() / 60 >= self.args.minutes) {
@@ -130,23 +137,47 @@ impl Run<'_> {
         Ok(())
     }
 
-    async fn drill(&mut self, stage: &mut Stage<'_>, binary: usize, number: usize, drill: &Drill) {
+    /// Runs the drills, which are numbered from `first`. Inconclusive ones are repeated at the end, where they can share clusters.
+    async fn round(&mut self, stage: &mut Stage<'_>, binary: usize, first: usize, drills: &[Drill]) {
+        let (sizes, mut repeats) = (self.args.sizes(), Vec::new());
+        stage.resize(sizes);
+        for (number, drill) in (first..).zip(drills) {
+            let mut entry = self.drill(stage, binary, number, drill).await;
+            if matches!(entry.verdict, Verdict::Inconclusive(_))
+                && let Some((drill, sizes)) = drill.with_fewer_nodes(self.abilities, sizes, self.args.witness)
+            {
+                entry.is_superseded = true;
+                repeats.push(Repeat { number, drill, sizes });
+            }
+            self.report.entries.push(entry);
+        }
+        repeats.sort_by_key(|repeat| repeat.sizes);
+        for Repeat { number, drill, sizes } in repeats {
+            stage.resize(sizes);
+            let entry = self.drill(stage, binary, number, &drill).await;
+            self.report.entries.push(entry);
+        }
+    }
+
+    async fn drill(&self, stage: &mut Stage<'_>, binary: usize, number: usize, drill: &Drill) -> Entry {
         let (began, binary) = (Instant::now(), self.report.binaries[binary].clone());
-        let logs = self.args.logs.as_ref().map(|logs| logs.join(&binary).join(format!("{number}-{}", drill.name)));
+        let fewer_nodes = Some(stage.network.sizes()).filter(|sizes| *sizes != self.args.sizes());
+        let directory = format!("{number}-{}{}", drill.name, if fewer_nodes.is_some() { "-repeat" } else { "" });
+        let logs = self.args.logs.as_ref().map(|logs| logs.join(&binary).join(directory));
         let (verdict, judgement, machine) = match drill.lacks(self.abilities) {
             Some(need) => (Verdict::Skipped(need), None, None),
             None => match stage.run(drill, logs.as_deref()).await {
                 Ok((history, machine)) => {
                     let judgement = judge::judge(&history, &drill.contract);
-                    (Verdict::of(&drill.name, &judgement, &self.args.check), Some(judgement), Some(machine))
+                    (Verdict::of(&drill.name, &judgement, machine, &self.args.check), Some(judgement), Some(machine))
                 }
                 Err(error) => (Verdict::Error(format!("{error:#}")), None, None),
             },
         };
-        let entry =
-            Entry { number, row: drill.name.clone(), text: drill.text.clone(), binary, verdict, judgement, machine };
+        let (row, text) = (drill.name.clone(), drill.text.clone());
+        let entry = Entry { number, row, text, binary, verdict, judgement, machine, fewer_nodes, is_superseded: false };
         tell(&format!("{:3} s {entry}", began.elapsed().as_secs()));
-        self.report.entries.push(entry);
+        entry
     }
 }
 
@@ -187,9 +218,9 @@ fn describe_setup(args: &FaultsArgs, seed: u64, no_namespaces: Option<&anyhow::E
     let FaultsArgs { delay_ms, rate, .. } = args;
     let data = if has_mounts { "in memory" } else { "on disk" };
     let layout = match args.sizes() {
-        (nodes, _) if args.witness => format!("A witness and 2 x {nodes}"),
-        (nodes, others) if others < nodes => format!("{nodes} and 2 x {others}"),
-        (nodes, _) => format!("3 x {nodes}"),
+        Sizes { first, .. } if args.witness => format!("A witness and 2 x {first}"),
+        Sizes { first, others } if others < first => format!("{first} and 2 x {others}"),
+        Sizes { first, .. } => format!("3 x {first}"),
     };
     format!("{network}\n{layout} nodes, {delay_ms} ms one way, data {data}, {rate} pages/s per region, seed {seed}.")
 }

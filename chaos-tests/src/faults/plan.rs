@@ -5,7 +5,7 @@ use super::{
     fault::{Abilities, Fault, Links, Nodes},
     network::{Disconnect, Impairment},
     rows::{Row, Target},
-    topology::{Host, Place, REGIONS, WITNESS},
+    topology::{Host, Place, REGIONS, Sizes, WITNESS},
 };
 use rand::Rng;
 use std::time::Duration;
@@ -18,6 +18,7 @@ pub struct Drill {
     pub steps: Vec<Step>,
     pub target: Target,
     pub contract: Contract,
+    pub is_grown: bool,
     /// For the users' arrivals.
     pub seed: u64,
 }
@@ -39,6 +40,7 @@ impl Drill {
             steps: row.faults.iter().map(|&fault| Step { fault, at, after: Duration::ZERO, length }).collect(),
             target: row.target,
             contract: row.contract,
+            is_grown: row.is_grown,
             seed: random.random(),
         }
     }
@@ -55,7 +57,15 @@ impl Drill {
             format!("{fault:?} at {} (towards {}) from {after:.1} s for {length:.1} s", at.host, REGIONS[at.other])
         });
         let (name, text) = (format!("random-{number}"), Vec::from_iter(texts).join(", and "));
-        Self { name, text, steps, target: Target::Drawn, contract: Contract::SAFETY, seed: random.random() }
+        Self {
+            name,
+            text,
+            steps,
+            target: Target::Drawn,
+            contract: Contract::SAFETY,
+            is_grown: false,
+            seed: random.random(),
+        }
     }
 
     /// The drill at each of two regions and, if it hits a whole site, at their witness. No user may notice that.
@@ -87,6 +97,22 @@ impl Drill {
         for Step { at, .. } in &mut self.steps {
             *at = Place { host: Host { region: 0, ..at.host }, other: at.other.max(1) };
         }
+    }
+
+    /// The same drill on the smallest cluster that can show its fault, if that is smaller than the run's.
+    pub fn with_fewer_nodes(&self, abilities: Abilities, sizes: Sizes, has_witness: bool) -> Option<(Self, Sizes)> {
+        let mut drill = self.clone();
+        let fewer = if self.lacks(Abilities { nodes: 1, ..abilities }).is_none() {
+            drill.steps.iter_mut().for_each(|step| step.at.host.node = 0);
+            Sizes { first: 1, others: 1 }
+        } else if self.target == Target::ShardLeader && !self.has(Fault::Upgrade) && !has_witness {
+            drill.move_to_first_region();
+            Sizes { others: 1, ..sizes }
+        } else {
+            // It needs the nodes of the other regions too.
+            sizes
+        };
+        (fewer != sizes).then_some((drill, fewer))
     }
 
     pub fn has(&self, fault: Fault) -> bool {
@@ -138,5 +164,21 @@ mod tests {
         assert_eq!(drills, draw());
         assert!(drills.iter().all(|drill| drill.lacks(few).is_none()));
         assert!([1, 2].iter().all(|count| drills.iter().any(|drill| drill.steps.len() == *count)));
+    }
+
+    #[test]
+    fn a_repeat_keeps_only_the_nodes_that_its_fault_needs() {
+        let all = Abilities { nodes: 3, real_tcp: true, dns: true, mounts: true, strace: true, old_release: true };
+        let fewer = |name: &str, first, others| {
+            let row = crate::faults::rows::all().find(|row| row.name == name).unwrap();
+            let drill = Drill::of(row, first, &mut StdRng::seed_from_u64(1));
+            let (drill, sizes) = drill.with_fewer_nodes(all, Sizes { first, others }, false)?;
+            let host = drill.steps[0].at.host;
+            assert!(host.node < if host.region == 0 { sizes.first } else { sizes.others });
+            Some([sizes.first, sizes.others])
+        };
+        assert_eq!([fewer("cut-5s", 3, 3), fewer("cut-5s", 1, 1)], [Some([1, 1]), None]);
+        assert_eq!([fewer("zone", 3, 3), fewer("zone", 9, 1)], [Some([3, 1]), None]);
+        assert_eq!([fewer("upgrade", 3, 3), fewer("control-leader", 3, 3)], [None, None]);
     }
 }

@@ -6,6 +6,7 @@ use super::{
     judge::{Judgement, Side, Tally},
     machine::Machine,
     rows,
+    topology::Sizes,
 };
 use crate::figures::{at, table};
 use anyhow::ensure;
@@ -32,6 +33,10 @@ pub struct Entry {
     pub verdict: Verdict,
     pub judgement: Option<Judgement>,
     pub machine: Option<Machine>,
+    /// The cluster's sizes, if this repeats an inconclusive drill.
+    pub fewer_nodes: Option<Sizes>,
+    /// Whether such a repeat decides instead.
+    pub is_superseded: bool,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -42,6 +47,8 @@ pub enum Verdict {
     /// It violates only checks that `--check` leaves out.
     Tolerated,
     Failed(Vec<Check>),
+    /// The machine was starved. With the enforced checks that it violates, all of which depend on speed.
+    Inconclusive(Vec<Check>),
     /// With what it needs.
     Skipped(&'static str),
     /// The drill could not be completed.
@@ -50,8 +57,27 @@ pub enum Verdict {
 
 impl Verdict {
     /// No `enforced` checks means all.
-    pub fn of(row: &str, judgement: &Judgement, enforced: &[Check]) -> Self {
-        Self::weigh(judgement.violations.keys().copied().collect(), expected_failures::of(row), enforced)
+    pub fn of(row: &str, judgement: &Judgement, machine: Machine, enforced: &[Check]) -> Self {
+        let verdict = Self::weigh(judgement.violations.keys().copied().collect(), expected_failures::of(row), enforced);
+        if machine.is_starved() { verdict.starved() } else { verdict }
+    }
+
+    /// A starved drill can prove that data is lost, and nothing else.
+    fn starved(self) -> Self {
+        match self {
+            Self::Failed(checks) if checks.iter().all(|check| check.depends_on_speed()) => Self::Inconclusive(checks),
+            Self::Passed | Self::ExpectedFailure(_) | Self::Tolerated => Self::Inconclusive(Vec::new()),
+            other => other,
+        }
+    }
+
+    fn fails_run(&self, is_strict: bool) -> bool {
+        match self {
+            Self::Passed | Self::ExpectedFailure(_) | Self::Tolerated => false,
+            Self::Failed(_) | Self::Error(_) => true,
+            Self::Inconclusive(violated) => is_strict || !violated.is_empty(),
+            Self::Skipped(_) => is_strict,
+        }
     }
 
     fn weigh(mut violated: Vec<Check>, expected: Option<(&[Check], &'static str)>, enforced: &[Check]) -> Self {
@@ -73,6 +99,7 @@ impl Verdict {
             Self::ExpectedFailure(_) => "expected failure",
             Self::Tolerated => "tolerated",
             Self::Failed(_) => "FAILED",
+            Self::Inconclusive(_) => "INCONCLUSIVE",
             Self::Skipped(_) => "skipped",
             Self::Error(_) => "ERROR",
         }
@@ -80,13 +107,13 @@ impl Verdict {
 }
 
 impl Report {
-    pub fn check(&self) -> anyhow::Result<()> {
-        let judged = || self.entries.iter().filter(|entry| entry.binary == self.binaries[0]);
-        let failed = judged().filter(|entry| matches!(entry.verdict, Verdict::Failed(_) | Verdict::Error(_)));
+    pub fn check(&self, is_strict: bool) -> anyhow::Result<()> {
+        let judged = || self.entries.iter().filter(|entry| entry.binary == self.binaries[0] && !entry.is_superseded);
+        let failed = judged().filter(|entry| entry.verdict.fails_run(is_strict));
         let rows = Vec::from_iter(failed.map(|entry| entry.row.as_str()));
         ensure!(
             rows.is_empty(),
-            "{} failed. To investigate: --row {} --logs DIRECTORY",
+            "{} did not pass. To investigate: --row {} --logs DIRECTORY",
             self.binaries[0],
             rows.join(",")
         );
@@ -101,7 +128,8 @@ impl Report {
     fn failover_time(&self, binary: &str) -> Option<String> {
         let is_total =
             |entry: &Entry| rows::all().any(|row| row.name == entry.row && row.contract == Contract::REGION_LOSS);
-        let losses = self.entries.iter().filter(|entry| entry.binary == binary && is_total(entry));
+        let losses =
+            self.entries.iter().filter(|entry| entry.binary == binary && !entry.is_superseded && is_total(entry));
         let judgements = losses.filter_map(|entry| entry.judgement.as_ref());
         let mut times = Vec::from_iter(judgements.map(|judgement| judgement.served_after_s.unwrap_or(f64::INFINITY)));
         let (least, median, most) = (at(&mut times, 0.0)?, at(&mut times, 0.5)?, at(&mut times, 1.0)?);
@@ -122,7 +150,7 @@ impl fmt::Display for Report {
         if entries.iter().any(|entry| entry.machine.is_some_and(Machine::is_starved)) {
             writeln!(
                 f,
-                "The machine was STARVED in the marked rows: their waits, errors and failovers may be its fault."
+                "The machine was STARVED in the marked rows. They prove nothing but undone logouts and lost saves."
             )?;
         }
         for binary in &self.binaries {
@@ -136,8 +164,15 @@ impl fmt::Display for Report {
 }
 
 impl Entry {
+    fn name(&self) -> String {
+        match self.fewer_nodes {
+            Some(Sizes { first, others }) => format!("{}, {first}+{others}+{others} nodes", self.row),
+            None => self.row.clone(),
+        }
+    }
+
     fn cells(&self) -> Vec<String> {
-        let mut cells = vec![self.row.clone(), self.binary.clone(), self.verdict.label().to_owned()];
+        let mut cells = vec![self.name(), self.binary.clone(), self.verdict.label().to_owned()];
         let (Some(judgement), Some(machine)) = (&self.judgement, self.machine) else { return cells };
         let pair =
             |show: &dyn Fn(&Tally) -> String| format!("{} / {}", show(&judgement.trouble), show(&judgement.elsewhere));
@@ -153,10 +188,10 @@ impl Entry {
 
 impl fmt::Display for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "- {} ({}) on {}: {}", self.row, self.text, self.binary, self.verdict.label())?;
+        write!(f, "- {} ({}) on {}: {}", self.name(), self.text, self.binary, self.verdict.label())?;
         match &self.verdict {
             Verdict::Passed if expected_failures::of(&self.row).is_some() => write!(f, ", although listed as failing")?,
-            Verdict::Passed | Verdict::Tolerated => {}
+            Verdict::Passed | Verdict::Tolerated | Verdict::Inconclusive(_) => {}
             Verdict::ExpectedFailure(reason) => write!(f, ": {reason}")?,
             Verdict::Failed(checks) => {
                 write!(f, ": {}", Vec::from_iter(checks.iter().map(Check::to_string)).join(", "))?
@@ -190,5 +225,15 @@ mod tests {
         assert_eq!(weigh(vec![LostSave, FailedPage], &[]), Verdict::Failed(vec![LostSave]));
         assert_eq!(weigh(vec![SlowPage], &[LostSave]), Verdict::Tolerated);
         assert_eq!(weigh(vec![LostSave, SlowPage], &[LostSave]), Verdict::Failed(vec![LostSave]));
+    }
+
+    #[test]
+    fn a_starved_drill_never_passes_and_still_fails_on_lost_data() {
+        let starved = |violated| Verdict::weigh(violated, None, &[]).starved();
+        assert_eq!(starved(vec![]), Verdict::Inconclusive(vec![]));
+        assert_eq!(starved(vec![SlowPage]), Verdict::Inconclusive(vec![SlowPage]));
+        assert_eq!(starved(vec![LostSave, SlowPage]), Verdict::Failed(vec![LostSave, SlowPage]));
+        assert_eq!([false, true].map(|is_strict| starved(vec![]).fails_run(is_strict)), [false, true]);
+        assert!(starved(vec![SlowPage]).fails_run(false));
     }
 }

@@ -3,7 +3,7 @@
 use super::{
     contract::Contract,
     fault::{Fault, Fault::*, Links, Nodes},
-    load::Noise,
+    load::{Noise, Sessions},
     network::{
         Disconnect::{Forget, Reset},
         Impairment::{Cut, DelayMs, Loss, Mbit, Mtu},
@@ -19,6 +19,8 @@ pub struct Row {
     pub seconds: u64,
     pub contract: Contract,
     pub target: Target,
+    /// Whether the cluster begins as one region, and the others are added before the drill.
+    pub is_grown: bool,
 }
 
 /// The node at which a fault happens.
@@ -38,11 +40,15 @@ const fn row(
     contract: Contract,
     text: &'static str,
 ) -> Row {
-    Row { name, text, faults, seconds, contract, target: Target::ShardLeader }
+    Row { name, text, faults, seconds, contract, target: Target::ShardLeader, is_grown: false }
 }
 
 const fn at_control_leader(row: Row) -> Row {
     Row { target: Target::ControlLeader, ..row }
+}
+
+const fn grown(row: Row) -> Row {
+    Row { is_grown: true, ..row }
 }
 
 const CUT_OFF: &[Fault] = &[Impair(Links::Region, Cut)];
@@ -55,6 +61,7 @@ pub const CONTRACT: &[Row] = &[
     row("packet-loss", 10, &[Impair(Links::Wan, Loss(0.01))], Contract::WAIT, "all links drop 1 % of packets"),
     row("slow-link", 15, &[Impair(Links::Wan, Mbit(10)), Bulk(15)], Contract::WAIT, "links of 10 Mbit/s get a backlog of 15 MB"),
     row("large-packets", 14, &[Impair(Links::Pair, Mtu(1200)), Bulk(1)], Contract::WAIT, "a link drops packets above 1200 bytes"),
+    row("cut-5s-busy", 5, &[Impair(Links::Region, Cut), Bulk(4)], Contract::WAIT_OR_FAIL_OVER, "a region is cut off for 5 s, and has 4 MB to reconcile"),
     row("slow-dns", 8, &[SlowDns, Drop(Links::Region, Reset)], Contract::WAIT, "DNS takes 1.2 s while a region reconnects"),
     row("slow-dns-local", 8, &[SlowDns, Drop(Links::LocalPeers, Reset)], Contract::WAIT, "DNS takes 1.2 s while a node reconnects to its region"),
     row("firewall", 8, &[Drop(Links::Region, Forget)], Contract::WAIT, "a region's firewall forgets all connections"),
@@ -75,10 +82,12 @@ pub const CONTRACT: &[Row] = &[
     row("cannot-receive", 17, &[Impair(Links::Inbound, Cut)], Contract::PARTIAL_LOSS, "a region is lost: it can send but not receive"),
     row("planned-failover", 2, &[PlannedFailover], Contract::WAIT_OR_FAIL_OVER, "`region failover` of a region that runs, then `region failback`"),
     row("rolling-restart", 0, &[Restart(Nodes::Region)], Contract::WAIT, "each node of a region is restarted"),
-    row("overload", 10, &[Spike], Contract::OVERLOAD, "new sessions arrive at five times the capacity for 10 s"),
+    row("overload", 10, &[Spike(Sessions::New)], Contract::OVERLOAD, "new sessions arrive at five times the capacity for 10 s"),
+    row("overload-saves", 10, &[Spike(Sessions::Existing)], Contract::OVERLOAD_BY_SAVES, "existing sessions are saved at five times the capacity for 10 s"),
     row("noisy-scripts", 6, &[Neighbour(Noise::Scripts)], Contract::UNNOTICED, "another namespace runs slow scripts"),
     row("noisy-scans", 6, &[Neighbour(Noise::Scans)], Contract::UNNOTICED, "another namespace scans 20 000 keys"),
     row("noisy-flood", 6, &[Neighbour(Noise::Flood)], Contract::UNNOTICED, "another namespace floods"),
+    grown(row("grown", 16, CUT_OFF, Contract::REGION_LOSS, "a cluster that began as one region loses one: partitioned")),
 ];
 
 /// Variants and routine operations, each held to the nearest row of the contract.
@@ -99,6 +108,7 @@ pub const FURTHER: &[Row] = &[
     row("drain", 5, &[Drain], Contract::WAIT, "a region is drained for 5 s"),
     at_control_leader(row("control-leader", 6, &[Kill(Nodes::One)], Contract::NODE_LOSS, "the control leader is killed")),
     row("region-paused", 2, &[Freeze(Nodes::Region)], Contract::WAIT, "a region is frozen for 2 s"),
+    row("region-paused-4s", 4, &[Freeze(Nodes::Region)], Contract::WAIT_OR_FAIL_OVER, "a region is frozen for 4 s"),
     at_control_leader(row("control-region", 10, &[Kill(Nodes::Region)], Contract::REGION_LOSS, "a region is lost: killed with the control leader")),
     row("region-frozen", 12, &[Freeze(Nodes::Region)], Contract::REGION_LOSS, "a region is lost: frozen"),
     row("flapping", 0, &[Flap], Contract::UNSTABLE_REGION, "a region is lost: flapping"),

@@ -12,13 +12,14 @@ use super::{
     operator::{Operator, SETTLE_TIMEOUT, items, poll},
     plan::{Drill, Step},
     rows::Target,
-    topology::{Host, Place, next_region},
+    topology::{Host, Place, Sizes, next_region},
     users::Users,
 };
 use crate::figures::save;
 use anyhow::{Context, ensure};
 use futures::future::{join_all, try_join_all};
-use std::{path::Path, sync::Arc, time::Duration};
+use sojourn_test_kit::client::outcome::Wording;
+use std::{path::Path, process::Command, sync::Arc, time::Duration};
 use tokio::{
     task::JoinSet,
     time::{sleep, timeout},
@@ -43,15 +44,27 @@ pub struct Stage<'a> {
 }
 
 impl Stage<'_> {
+    /// Has the next drills run on a cluster of these sizes.
+    pub fn resize(&mut self, sizes: Sizes) {
+        if self.network.sizes() != sizes {
+            self.cluster = None;
+            self.network = Arc::new(self.network.resized(sizes));
+        }
+    }
+
     /// Runs a drill, and saves its history and the nodes' logs in `logs`.
     pub async fn run(&mut self, drill: &Drill, logs: Option<&Path>) -> anyhow::Result<(History, Machine)> {
         let old_release = self.old_release.filter(|_| drill.has(Fault::Upgrade));
         // Earlier failovers would prolong the wait for an automatic failback.
-        let used = self.cluster.take().filter(|_| old_release.is_none() && !drill.has(Fault::KillTwice));
-        let launch = || Cluster::launch(self.network.clone(), old_release.unwrap_or(self.program), self.mounts);
-        let mut cluster = used.map_or_else(launch, Ok)?;
+        let needs_new = old_release.is_some() || drill.has(Fault::KillTwice);
+        let first_program = old_release.unwrap_or(self.program);
+        let wording = Wording::of_version(&sojourn_test_kit::run(Command::new(first_program).arg("--version"))?);
+        let mut cluster = match self.cluster.take().filter(|used| !needs_new && used.is_grown == drill.is_grown) {
+            Some(used) => used,
+            None => self.launch(first_program, drill.is_grown).await?,
+        };
         cluster.program = self.program.to_owned();
-        let played = timeout(DRILL_TIMEOUT, self.play(&cluster, drill)).await;
+        let played = timeout(DRILL_TIMEOUT, self.play(&cluster, drill, wording)).await;
         logs.map(|logs| cluster.copy_logs(logs)).transpose()?;
         let (history, machine) = played.context("the drill did not end")??;
         if let Some(logs) = logs {
@@ -63,7 +76,17 @@ impl Stage<'_> {
         Ok((history, machine))
     }
 
-    async fn play(&self, cluster: &Cluster, drill: &Drill) -> anyhow::Result<(History, Machine)> {
+    async fn launch(&self, program: &Path, is_grown: bool) -> anyhow::Result<Cluster> {
+        let mut cluster = Cluster::prepare(self.network.clone(), program, self.mounts)?;
+        if is_grown {
+            cluster.grow().await.context("the cluster did not grow from one region")?;
+        } else {
+            cluster.start(&cluster.hosts())?;
+        }
+        Ok(cluster)
+    }
+
+    async fn play(&self, cluster: &Cluster, drill: &Drill, wording: Wording) -> anyhow::Result<(History, Machine)> {
         let operator = Operator(self.network.clone());
         wait_until_healthy(cluster, &operator).await.context("the cluster was not healthy before the fault")?;
         let steps = poll(SETTLE_TIMEOUT, async || aim(drill, &operator).await).await?;
@@ -79,13 +102,15 @@ impl Stage<'_> {
             wait_until_healthy(cluster, &operator).await?;
         }
 
-        let users = Arc::new(Users::new(balancer.clone(), recorder.clone(), self.rate));
+        let users = Arc::new(Users::new(balancer.clone(), recorder.clone(), wording, self.rate));
         users.populate(host.region, drill.contract.served_within_s.map_or(Duration::ZERO, |_| length)).await?;
         record_epochs(&operator, Host { region: 0, node: 0 }, &recorder).await?;
         let _watchers = watch(&operator, &balancer, &recorder);
         let mut visits = JoinSet::new();
         visits.spawn(users.clone().arrive(drill.seed));
+        let warm_up = Meter::start();
         sleep(WARM_UP).await;
+        let busy_percent_before = warm_up.read().busy_percent;
 
         let terms = if drill.contract.normal_within_s.is_some() { Some(operator.terms(host).await?) } else { None };
         let meter = Meter::start();
@@ -96,7 +121,11 @@ impl Stage<'_> {
         let recovered = recover(&injector).await;
         users.stop();
         visits.join_all().await;
-        let machine = meter.read();
+        let mut machine = meter.read();
+        // Busy cores are then the fault itself. What counts is whether the machine had any CPU to spare for it.
+        if steps.iter().any(|step| step.fault.saturates_cpu()) {
+            machine.busy_percent = busy_percent_before;
+        }
 
         users.audit().await;
         let mut history = recorder.lock().clone();

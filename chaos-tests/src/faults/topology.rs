@@ -40,6 +40,13 @@ impl fmt::Display for Host {
     }
 }
 
+/// Nodes per region.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct Sizes {
+    pub first: usize,
+    pub others: usize,
+}
+
 /// The region that comes `steps` after this one, in a circle.
 pub fn next_region(region: usize, steps: usize) -> usize {
     (region + steps) % REGIONS.len()

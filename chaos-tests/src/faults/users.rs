@@ -1,15 +1,17 @@
-//! A shop's users. They arrive in open loop, so a stalled cluster gets as many pages as a healthy one. Nothing is retried.
+//! A shop's users. They arrive in open loop, so a stalled cluster gets as many pages as a healthy one.
 
 use super::{
+    apps::App,
     balancer::Balancer,
     history::{Action, Habit, Page, Read, Recorder, Session},
+    page::Visit,
     topology::Host,
 };
-use anyhow::{Context, bail, ensure};
+use anyhow::bail;
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use sojourn_test_kit::client::resp::Reply;
+use sojourn_test_kit::client::outcome::Wording;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{
     sync::watch,
@@ -34,9 +36,6 @@ const REPLAY_PAUSES_S: [u64; 3] = [1, 4, 4];
 
 const LEAVER_INTERVAL: Duration = Duration::from_millis(250);
 
-/// What a session holds besides its cart. It does not compress.
-const PADDING_BYTES: usize = 500;
-
 /// Pages at a time, before and after the drill.
 const CONCURRENCY: usize = 96;
 
@@ -45,6 +44,7 @@ const AUDIT_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct Users {
     balancer: Arc<Balancer>,
     recorder: Recorder,
+    wording: Wording,
     /// Pages per second and region.
     rate: usize,
     /// The sessions of the users who are logged in and not waiting for a page.
@@ -53,8 +53,8 @@ pub struct Users {
 }
 
 impl Users {
-    pub fn new(balancer: Arc<Balancer>, recorder: Recorder, rate: usize) -> Self {
-        Self { balancer, recorder, rate, idle: Mutex::default(), stopped: watch::Sender::new(false) }
+    pub fn new(balancer: Arc<Balancer>, recorder: Recorder, wording: Wording, rate: usize) -> Self {
+        Self { balancer, recorder, wording, rate, idle: Mutex::default(), stopped: watch::Sender::new(false) }
     }
 
     /// Logs in the first users, and enough others to leave the region `lost` for the time `outage`.
@@ -139,7 +139,7 @@ impl Users {
             Habit::Travels | Habit::Leaves => self.balancer.network().next_region(home, 1),
         };
         if chance < 2.0 * LOGIN_SHARE {
-            if self.load(session, Action::Logout, region).await.wrote {
+            if self.load(session, Action::Logout, region).await.wrote() {
                 let mut stopped = self.stopped.subscribe();
                 tokio::select! {
                     () = self.replay(session, home) => {}
@@ -150,7 +150,7 @@ impl Users {
         }
         let item = self.recorder.lock().sessions[session].pages.len();
         let is_logged_in = match self.load(session, Action::Save(item), region).await.read {
-            Read::Cart(_) => true,
+            Read::Cart(_) | Read::Skipped => true,
             Read::Missing => false,
             Read::Failed => !self.recorder.lock().sessions[session].drops_cookie,
         };
@@ -163,11 +163,13 @@ impl Users {
         let key = format!("sess:{:032x}", rand::random::<u128>());
         let session = {
             let mut history = self.recorder.lock();
-            history.sessions.push(Session { key, home, habit, drops_cookie: rand::random(), pages: Vec::new() });
+            // The users who time a failover send only two commands.
+            let app = if habit == Habit::Leaves { App::Cart } else { App::MIX[rand::random_range(0..App::MIX.len())] };
+            history.sessions.push(Session { key, home, habit, app, drops_cookie: rand::random(), pages: Vec::new() });
             history.sessions.len() - 1
         };
         let region = if habit == Habit::Follows { self.balancer.nearest_ready(home) } else { home };
-        if self.load(session, Action::Login, region).await.wrote {
+        if self.load(session, Action::Login, region).await.wrote() {
             self.idle.lock().entry((home, habit)).or_default().push(session);
         }
     }
@@ -187,49 +189,16 @@ impl Users {
 
     /// Loads a page and records it.
     async fn load(&self, session: usize, action: Action, region: usize) -> Page {
-        let key = self.recorder.lock().sessions[session].key.clone();
-        let (began, via) = (self.recorder.now(), Host { region, node: 0 });
-        let mut page = Page { action, via, began, ended: began, read: Read::Failed, wrote: false, error: None };
-        page.error = self.serve(key.as_bytes(), &mut page).await.err().map(|error| format!("{error:#}"));
+        let (key, app) = {
+            let session = &self.recorder.lock().sessions[session];
+            (session.key.clone(), session.app)
+        };
+        let mut page = Page::begin(action, Host { region, node: 0 }, self.recorder.now());
+        let Self { balancer, recorder, wording, .. } = self;
+        let visited = Visit { balancer, recorder, wording: *wording, app, key: &key, page: &mut page }.run().await;
+        page.error = visited.err().map(|error| format!("{error:#}"));
         page.ended = self.recorder.now();
         self.recorder.lock().sessions[session].pages.push(page.clone());
         page
     }
-
-    async fn serve(&self, key: &[u8], page: &mut Page) -> anyhow::Result<()> {
-        let mut connection = self.balancer.connect(page.via.region).await?;
-        page.via = connection.host;
-        page.read = match connection.call(&[b"GET", key]).await? {
-            Reply::Nil => Read::Missing,
-            Reply::BulkString(value) => Read::Cart(decode(&value).context("the session is corrupt")?),
-            reply => bail!("GET returned {reply:?}"),
-        };
-        let cart = match (page.action, &page.read) {
-            (Action::Login, _) => Some(vec![0]),
-            (Action::Save(item), Read::Cart(cart)) => Some([&cart[..], &[item]].concat()),
-            _ => None,
-        };
-        if let Some(cart) = cart {
-            let value = encode(&cart)?;
-            let reply = connection.call(&[b"SET", key, &value, b"EX", b"3600"]).await?;
-            ensure!(reply == Reply::Okay, "SET returned {reply:?}");
-            page.wrote = true;
-        } else if page.action == Action::Logout {
-            connection.call(&[b"DEL", key]).await?;
-            page.wrote = true;
-        }
-        self.balancer.release(connection);
-        Ok(())
-    }
-}
-
-fn encode(cart: &[usize]) -> serde_json::Result<Vec<u8>> {
-    let mut value = vec![0_u8; PADDING_BYTES];
-    rand::fill(&mut value[..]);
-    serde_json::to_writer(&mut value, cart)?;
-    Ok(value)
-}
-
-fn decode(value: &[u8]) -> Option<Vec<usize>> {
-    serde_json::from_slice(value.get(PADDING_BYTES..)?).ok()
 }

@@ -1,16 +1,17 @@
 //! Counts the harm in a history and compares it with a contract. Pure.
 
 mod harms;
+mod ledger;
 #[cfg(test)]
 mod tests;
 mod timeline;
 
 use super::{
     contract::{Check, Contract, Errors, FAILOVER_S_MAX, LOGIN_S_MAX, Readiness},
-    history::{Action, Habit, History, Load, Page, Read, Session},
+    history::{Action, Habit, History, Load, Page, Read, Session, Write},
     topology::REGIONS,
 };
-use harms::Harm;
+use harms::{Cause, Harm};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -156,8 +157,10 @@ impl Rules<'_> {
 
     fn allows(&self, session: &Session, harm: &Harm<'_>) -> bool {
         let (history, page) = (self.history, harm.page);
-        if let Some(write) = harm.write {
-            return harm.kind != Check::UndoneLogout && self.allows_loss(session, write);
+        match harm.cause {
+            Cause::Lost(_, write) => return harm.kind != Check::UndoneLogout && self.allows_loss(session, write),
+            Cause::Impossible(_) => return false,
+            Cause::Page => {}
         }
         // No store can answer through a node that is gone. How soon that node reports it is judged as readiness.
         let met_victim = history.victims.contains(&page.via) && page.began < history.fault_ended;
@@ -169,15 +172,20 @@ impl Rules<'_> {
         if harm.kind == Check::SlowPage {
             // Beside a witness, only the troubled region could confirm a logout, until it is fenced.
             let awaits_fence = history.has_witness && self.contract.may_fail_over && page.began < history.fault_ended;
+            let deletes = page.action == Action::Logout || session.app.recreates_keys();
             // The contract limits the waits of users at home.
             return session.habit == Habit::Travels
                 || page.action == Action::Login && page.seconds() <= LOGIN_S_MAX
-                || page.action == Action::Logout && awaits_fence && page.seconds() <= FAILOVER_S_MAX
+                || deletes && awaits_fence && page.seconds() <= FAILOVER_S_MAX
                 || is_exposed && page.seconds() <= self.contract.wait_s_max;
         }
+        let is_saving = matches!(page.action, Action::Save(_));
         let may_fail = match self.contract.errors {
             Errors::None => false,
-            Errors::Logins => page.action == Action::Login,
+            Errors::NewKeys => {
+                page.action == Action::Login || session.app.recreates_keys() && is_saving && page.read != Read::Failed
+            }
+            Errors::Saves => page.action == Action::Login || is_saving && page.read != Read::Failed,
             Errors::InRegion => history.troubled.contains(&page.via.region),
             Errors::Any => true,
         };
@@ -189,7 +197,7 @@ impl Rules<'_> {
     }
 
     /// Only a failover may lose a save, only one that had no time to replicate, and only for a user who used another region.
-    fn allows_loss(&self, session: &Session, save: &Page) -> bool {
+    fn allows_loss(&self, session: &Session, save: Write) -> bool {
         let has_left = session.pages.iter().any(|page| harms::is_users(page) && page.via.region != session.home);
         let is_exposed = self.contract.may_lose_unreplicated || session.habit == Habit::Travels;
         let is_unreplicated = save.ended > self.history.fault_began - REPLICATED_AFTER_S
@@ -200,11 +208,16 @@ impl Rules<'_> {
 
 fn describe(session: &Session, harm: &Harm<'_>, origin: f64) -> String {
     let outline = |page: &Page| format!("{:?} via {} at {:.1} s", page.action, page.via, page.began - origin);
-    let detail = match (harm.write, &harm.page.error) {
-        (Some(write), _) => format!(" and read {:?} despite {} ({})", harm.page.read, outline(write), session.key),
-        (None, Some(error)) => format!(": {error}"),
-        (None, None) => String::new(),
+    let read = || {
+        let others = harm.page.seen.as_ref().map(|seen| format!(" and {seen:?}")).unwrap_or_default();
+        format!(" and read {:?}{others} ({})", harm.page.read, session.key)
+    };
+    let detail = match (&harm.cause, &harm.page.error) {
+        (Cause::Lost(page, _), _) => format!("{} despite {}", read(), outline(page)),
+        (Cause::Impossible(why), _) => format!("{}, but {why}", read()),
+        (Cause::Page, Some(error)) => format!(": {error}"),
+        (Cause::Page, None) => String::new(),
     };
     let user = format!("a user of {} who {:?}", REGIONS[session.home], session.habit).to_lowercase();
-    format!("{user}: {} took {:.1} s{detail}", outline(harm.page), harm.page.seconds())
+    format!("{user}, with {:?}: {} took {:.1} s{detail}", session.app, outline(harm.page), harm.page.seconds())
 }

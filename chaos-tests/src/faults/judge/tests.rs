@@ -1,6 +1,7 @@
 use super::*;
 use crate::faults::{
-    history::{Epoch, Probe},
+    apps::App,
+    history::{Change, Epoch, Outcome, Probe, Update},
     topology::Host,
 };
 use Action::{Audit, Login, Logout, Replay, Save};
@@ -12,20 +13,36 @@ const EU: Host = Host { region: 1, node: 0 };
 /// A fast page through `na`. An empty cart stands for a missing session.
 fn page(began: f64, action: Action, cart: &[usize]) -> Page {
     let read = if cart.is_empty() { Read::Missing } else { Read::Cart(cart.to_vec()) };
-    Page { action, via: NA, began, ended: began + 0.25, read, wrote: true, error: None }
+    let write = Write { outcome: Outcome::Acknowledged, ended: began + 0.25 };
+    let write = (!matches!(action, Audit | Replay)).then_some(write);
+    Page { ended: began + 0.25, read, write, ..Page::begin(action, NA, began) }
+}
+
+fn failed(page: Page, outcome: Outcome) -> Page {
+    Page { write: Some(Write { outcome, ended: page.ended }), error: Some("failed".to_owned()), ..page }
 }
 
 fn unacknowledged(page: Page) -> Page {
-    Page { wrote: false, error: Some("timeout".to_owned()), ..page }
+    failed(page, Outcome::Unknown)
+}
+
+/// A page that reads these values besides its session, and then sends these updates.
+fn using(began: f64, seen: &[(&'static str, i64)], updates: &[(&[Change], Outcome)]) -> Page {
+    let update = |(changes, outcome): &(&[Change], Outcome)| Update {
+        changes: changes.to_vec(),
+        write: Write { outcome: *outcome, ended: began + 0.25 },
+    };
+    let (seen, updates) = (Some(seen.iter().copied().collect()), updates.iter().map(update).collect());
+    Page { write: None, seen, updates, ..page(began, Save(1), &[0]) }
 }
 
 fn unread(began: f64, action: Action) -> Page {
-    Page { read: Read::Failed, ..unacknowledged(page(began, action, &[])) }
+    Page { read: Read::Failed, write: None, ..unacknowledged(page(began, action, &[])) }
 }
 
 fn user(habit: Habit, pages: &[Page]) -> Session {
     let pages = [&[page(0.0, Login, &[])], pages].concat();
-    Session { key: String::new(), home: 0, habit, drops_cookie: false, pages }
+    Session { key: String::new(), home: 0, habit, app: App::Cart, drops_cookie: false, pages }
 }
 
 fn epoch(at: f64, epoch: u64, is_serving: bool) -> Epoch {
@@ -72,7 +89,72 @@ fn an_unacknowledged_write_may_have_either_outcome() {
     for (action, cart) in [(Save(1), &[0][..]), (Save(1), &[0, 1]), (Logout, &[0]), (Logout, &[])] {
         assert_eq!(found(&[unacknowledged(page(1.0, action, &[0])), page(2.0, Audit, cart)]), [FailedPage]);
     }
-    assert_eq!(found(&[unread(1.0, Logout), page(2.0, Audit, &[])]), [FailedPage, LostSave, ForcedLogout]);
+    assert_eq!(found(&[unread(1.0, Logout), page(2.0, Audit, &[])]), [LostSave, ForcedLogout, FailedPage]);
+}
+
+#[test]
+fn a_refused_write_must_change_nothing() {
+    let refused = |action, cart| [failed(page(1.0, action, &[0]), Outcome::NotApplied), page(2.0, Audit, cart)];
+    assert_eq!(found(&refused(Save(1), &[0])), [FailedPage]);
+    assert_eq!(found(&refused(Logout, &[0])), [FailedPage]);
+    assert_eq!(found(&refused(Logout, &[])), [LostSave, ForcedLogout, FailedPage]);
+    assert_eq!(forbidden(user(Habit::Travels, &refused(Save(1), &[0, 1])), Contract::SAFETY), [LostSave]);
+}
+
+const COUNT: &[Change] = &[Change::Add("count", 1)];
+
+#[test]
+fn a_request_counts_once_or_perhaps_later_or_never_as_its_reply_says() {
+    use Outcome::{Acknowledged, NotApplied, Unknown};
+    let faults = |outcome, counts: [i64; 2]| {
+        let [first, second] = counts.map(|count| using(2.0, &[("count", count)], &[]));
+        found(&[using(1.0, &[], &[(COUNT, Acknowledged), (COUNT, outcome)]), first, second]).len()
+    };
+    assert_eq!([[2, 2], [1, 1], [3, 3], [1, 2]].map(|counts| faults(Acknowledged, counts)), [0, 1, 1, 1]);
+    assert_eq!([[1, 1], [1, 2], [2, 2], [2, 3]].map(|counts| faults(Unknown, counts)), [0, 0, 0, 1]);
+    assert_eq!([[1, 1], [2, 2]].map(|counts| faults(NotApplied, counts)), [0, 1]);
+}
+
+#[test]
+fn a_failover_may_lose_a_whole_transfer_but_never_half_of_one() {
+    let transfer: &[Change] = &[Change::Add("credit", -1), Change::Add("reserved", 1)];
+    let judged = |at, outcome, seen| {
+        let updates = [(&[Change::Delete("reserved")][..], Outcome::Acknowledged), (transfer, outcome)];
+        let pages = [
+            using(1.0, &[], &[(transfer, Outcome::Acknowledged)]),
+            using(at, &[("credit", -1), ("reserved", 1)], &updates),
+            Page { via: EU, ..using(25.0, seen, &[]) },
+        ];
+        forbidden(user(Habit::Follows, &pages), Contract::REGION_LOSS)
+    };
+    assert_eq!(judged(5.0, Outcome::Acknowledged, &[("credit", -2), ("reserved", 1)]), []);
+    assert_eq!(judged(11.0, Outcome::Acknowledged, &[("credit", -1)]), []);
+    assert_eq!(judged(5.0, Outcome::Acknowledged, &[("credit", -1)]), [LostSave]);
+    for outcome in [Outcome::Acknowledged, Outcome::Unknown, Outcome::NotApplied] {
+        assert_eq!(judged(11.0, outcome, &[("credit", -2)]), [LostSave]);
+    }
+}
+
+#[test]
+fn an_invalidated_entry_must_not_return() {
+    let acknowledged = Outcome::Acknowledged;
+    let after = |seen| {
+        let refill = [(&[Change::Delete("cache")][..], acknowledged), (&[Change::Set("cache", 2)], Outcome::Unknown)];
+        let fill = using(1.0, &[], &[(&[Change::Set("cache", 1)], acknowledged)]);
+        found(&[fill, using(2.0, &[("cache", 1)], &refill), using(3.0, seen, &[])])
+    };
+    assert_eq!([after(&[]), after(&[("cache", 2)]), after(&[("cache", 1)])], [vec![], vec![], vec![LostSave]]);
+}
+
+#[test]
+fn an_overload_may_refuse_saves_but_no_read_or_logout() {
+    let refused = |action| user(Habit::Stays, &[failed(page(12.0, action, &[0]), Outcome::NotApplied)]);
+    assert_eq!(forbidden(refused(Save(1)), Contract::OVERLOAD), [FailedPage]);
+    assert_eq!(forbidden(Session { app: App::Cache, ..refused(Save(1)) }, Contract::OVERLOAD), []);
+    assert_eq!(forbidden(refused(Save(1)), Contract::OVERLOAD_BY_SAVES), []);
+    assert_eq!(forbidden(refused(Logout), Contract::OVERLOAD_BY_SAVES), [FailedPage]);
+    let django = Session { drops_cookie: true, ..user(Habit::Stays, &[unread(12.0, Save(1))]) };
+    assert_eq!(forbidden(django, Contract::OVERLOAD_BY_SAVES), [ForcedLogout, FailedPage]);
 }
 
 #[test]

@@ -33,10 +33,10 @@ pub fn served_after_s(history: &History) -> Option<f64> {
         |page: &&Page| matches!(page.action, Action::Save(_)) && page.began + SLOW_S < history.fault_ended;
     let mut pages: Vec<&Page> = leavers.flat_map(|session| &session.pages).filter(is_in_outage).collect();
     pages.sort_by(|one, other| one.began.total_cmp(&other.began));
-    let after_errors = pages.iter().rposition(|page| !page.wrote).map_or(0, |last| last + 1);
+    let after_errors = pages.iter().rposition(|page| !page.wrote()).map_or(0, |last| last + 1);
     let after_waits = pages.iter().rposition(|page| page.seconds() > SLOW_S).map_or(0, |last| last + 1);
     pages.get(after_waits)?;
-    let waited = pages[..after_waits].iter().filter(|page| page.wrote).map(|page| page.ended);
+    let waited = pages[..after_waits].iter().filter(|page| page.wrote()).map(|page| page.ended);
     Some(waited.fold(pages.get(after_errors)?.ended, f64::max) - history.fault_began)
 }
 

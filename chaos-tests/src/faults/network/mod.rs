@@ -13,13 +13,14 @@ pub use link::{Impairment, Path};
 pub use namespaces::Namespaces;
 pub use proxies::Proxies;
 
-use super::topology::{Host, REGIONS, WITNESS, next_region};
+use super::topology::{Host, REGIONS, Sizes, WITNESS, next_region};
 use link::Link;
 use parking_lot::Mutex;
 use sojourn_test_kit::{Child, Launch};
 use std::{
     collections::BTreeMap,
     net::{Ipv4Addr, SocketAddr},
+    sync::Arc,
     time::Duration,
 };
 use tokio::net::{TcpSocket, TcpStream};
@@ -38,8 +39,8 @@ pub enum Transport {
 }
 
 pub struct Network {
-    pub transport: Transport,
-    pub dns: Option<Dns>,
+    pub transport: Arc<Transport>,
+    pub dns: Option<Arc<Dns>>,
     /// In a region that faults hit.
     pub nodes: usize,
     /// In the regions after the first.
@@ -59,14 +60,20 @@ pub fn wan_paths() -> impl Iterator<Item = Path> {
 }
 
 impl Network {
-    pub fn new(
-        transport: Transport,
-        dns: Option<Dns>,
-        regions: usize,
-        (nodes, other_nodes): (usize, usize),
-        delay: Duration,
-    ) -> Self {
+    pub fn new(transport: Transport, dns: Option<Dns>, regions: usize, sizes: Sizes, delay: Duration) -> Self {
+        let (transport, dns) = (Arc::new(transport), dns.map(Arc::new));
+        let Sizes { first: nodes, others: other_nodes } = sizes;
         Self { transport, dns, nodes, other_nodes, regions, delay, impairments: Mutex::default() }
+    }
+
+    /// The same machines and links, for a cluster that uses no more than were created. Only one cluster can run at a time.
+    pub fn resized(&self, sizes: Sizes) -> Self {
+        let (transport, dns) = (self.transport.clone(), self.dns.clone());
+        Self { transport, dns, nodes: sizes.first, other_nodes: sizes.others, impairments: Mutex::default(), ..*self }
+    }
+
+    pub fn sizes(&self) -> Sizes {
+        Sizes { first: self.nodes, others: self.other_nodes }
     }
 
     /// The nodes that serve users.
@@ -88,11 +95,11 @@ impl Network {
     }
 
     pub fn is_real(&self) -> bool {
-        matches!(self.transport, Transport::Real(_))
+        matches!(*self.transport, Transport::Real(_))
     }
 
     pub fn address(&self, host: Host, port: Port) -> SocketAddr {
-        match &self.transport {
+        match &*self.transport {
             Transport::Real(_) => (router::address(host), 7400 + port as u16).into(),
             Transport::Emulated(proxies) => (Ipv4Addr::LOCALHOST, proxies.first_port(host) + port as u16).into(),
         }
@@ -100,7 +107,7 @@ impl Network {
 
     /// A Redis connection from the node's own machine, which needs no password.
     pub async fn connect(&self, host: Host) -> anyhow::Result<TcpStream> {
-        let socket = match &self.transport {
+        let socket = match &*self.transport {
             Transport::Real(namespaces) => namespaces.socket(host)?,
             Transport::Emulated(_) => TcpSocket::new_v4()?,
         };
@@ -120,7 +127,7 @@ impl Network {
     }
 
     pub fn start_on(&self, host: Host, launch: Launch) -> anyhow::Result<Child> {
-        match &self.transport {
+        match &*self.transport {
             Transport::Real(namespaces) => namespaces.hosts[&host].run(|| Child::start(launch)),
             Transport::Emulated(_) => Child::start(launch),
         }
@@ -141,7 +148,7 @@ impl Network {
 
     /// Ends the connections that are open on these links.
     pub fn disconnect(&self, paths: &[Path], policy: Disconnect) -> anyhow::Result<()> {
-        match &self.transport {
+        match &*self.transport {
             Transport::Real(namespaces) => {
                 namespaces.change(|router| paths.iter().for_each(|path| router.disconnect(*path, policy)))
             }
@@ -151,7 +158,7 @@ impl Network {
 
     /// Removes every fault, for a new cluster.
     pub fn reset(&self) -> anyhow::Result<()> {
-        if let Transport::Real(namespaces) = &self.transport {
+        if let Transport::Real(namespaces) = &*self.transport {
             namespaces.change(|router| router.firewalls.clear())?;
         }
         if let Some(dns) = &self.dns {
@@ -168,7 +175,7 @@ impl Network {
         for &(path, impairment) in impairments.iter() {
             links.entry(path).or_insert(if path.is_local() { Link::default() } else { wan }).impair(impairment);
         }
-        match &self.transport {
+        match &*self.transport {
             Transport::Real(namespaces) => namespaces.change(|router| router.links = links),
             Transport::Emulated(proxies) => links.into_iter().try_for_each(|(path, link)| proxies.set(path, link)),
         }

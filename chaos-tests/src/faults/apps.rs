@@ -1,0 +1,175 @@
+//! What applications keep in the store besides sessions, and the commands with which they use it. No IO.
+
+use super::history::{Cells, Change};
+use serde::Serialize;
+use sojourn_core::Slot;
+
+/// What a user's pages do after they have read the session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub enum App {
+    /// Saves the session with one more item.
+    Cart,
+    /// The same under a lock, which the save checks.
+    Locked(Atomically, LockSlot),
+    /// Counts the request.
+    Counter,
+    /// Invalidates a cache entry, and refills it.
+    Cache,
+    /// Adds a device to the user's index, or removes one. At times that empties it.
+    Index,
+    /// Moves a unit of credit to a reservation. Every other page has deleted the reservation just before.
+    Transfer(Atomically),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub enum Atomically {
+    Script,
+    /// With `WATCH`, if it has a condition.
+    Transaction,
+}
+
+/// Where a lock is, relative to its session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub enum LockSlot {
+    Same,
+    /// The neighbouring slot. Shards serve ranges, and an atomic command needs one shard.
+    Other,
+}
+
+/// A command's name and arguments.
+pub type Words = Vec<String>;
+
+/// A write to keys other than the session.
+pub struct Request {
+    /// Several are a transaction.
+    pub commands: Vec<Words>,
+    pub changes: Vec<Change>,
+    /// Whether another connection of the pool sends it.
+    pub is_on_other_connection: bool,
+}
+
+const TRANSFER: &str = "redis.call('decrby', KEYS[1], 1) return redis.call('incrby', KEYS[2], 1)";
+
+const DEVICES: [&str; 2] = ["laptop", "phone"];
+
+impl App {
+    /// Those of 22 users. Most only have a cart, which keeps the load light enough for nine nodes on two cores.
+    pub const MIX: [Self; 22] = {
+        use App::{Cache, Cart, Counter, Index, Locked, Transfer};
+        use Atomically::{Script, Transaction};
+        let others = [
+            Locked(Script, LockSlot::Same),
+            Locked(Script, LockSlot::Other),
+            Locked(Transaction, LockSlot::Same),
+            Locked(Transaction, LockSlot::Other),
+            Counter,
+            Cache,
+            Cache,
+            Index,
+            Transfer(Script),
+            Transfer(Transaction),
+        ];
+        let mut mix = [Cart; 22];
+        mix.split_at_mut(others.len()).0.copy_from_slice(&others);
+        mix
+    };
+
+    /// Whether its pages delete keys that are not locks, and create them again. To the store, that is a logout and a login.
+    pub fn recreates_keys(self) -> bool {
+        matches!(self, Self::Cache | Self::Index | Self::Transfer(_))
+    }
+
+    /// The names of its values, and the command that reads them in this order. Locks are not read.
+    pub fn read(self, session: &str) -> Option<(&'static [&'static str], Words)> {
+        let key = |name| key(session, name);
+        match self {
+            Self::Cart | Self::Locked(..) => None,
+            Self::Counter => Some((&["count"], words(&["GET", &key("count")]))),
+            Self::Cache => Some((&["cache"], words(&["GET", &key("cache")]))),
+            Self::Index => Some((&DEVICES, words(&["SMISMEMBER", &key("index"), DEVICES[0], DEVICES[1]]))),
+            Self::Transfer(_) => Some((&["credit", "reserved"], words(&["MGET", &key("credit"), &key("reserved")]))),
+        }
+    }
+
+    /// The writes of the page with this item, which has read `seen`.
+    pub fn writes(self, session: &str, item: usize, seen: &Cells) -> Vec<Request> {
+        let key = |name| key(session, name);
+        let request = |commands: &[&[&str]], changes: &[Change]| Request {
+            commands: commands.iter().map(|command| words(command)).collect(),
+            changes: changes.to_vec(),
+            is_on_other_connection: false,
+        };
+        let delete = |name| Request {
+            is_on_other_connection: true,
+            ..request(&[&["DEL", &key(name)]], &[Change::Delete(name)])
+        };
+        match self {
+            Self::Cart | Self::Locked(..) => Vec::new(),
+            Self::Counter => vec![request(&[&["INCR", &key("count")]], &[Change::Add("count", 1)])],
+            Self::Cache => {
+                let version = item as i64 + 1;
+                let set = ["SET", &key("cache"), &version.to_string(), "EX", "3600"];
+                let fill = request(&[&set], &[Change::Set("cache", version)]);
+                (item > 0).then(|| delete("cache")).into_iter().chain([fill]).collect()
+            }
+            Self::Index => {
+                let device = DEVICES[item % DEVICES.len()];
+                let (verb, change) = match seen.get(device) {
+                    Some(_) => ("SREM", Change::Delete(device)),
+                    None => ("SADD", Change::Set(device, 1)),
+                };
+                vec![request(&[&[verb, &key("index"), device]], &[change])]
+            }
+            Self::Transfer(atomically) => {
+                let (from, to) = (key("credit"), key("reserved"));
+                let changes = [Change::Add("credit", -1), Change::Add("reserved", 1)];
+                let transfer = match atomically {
+                    Atomically::Script => request(&[&["EVAL", TRANSFER, "2", &from, &to]], &changes),
+                    Atomically::Transaction => request(&[&["DECRBY", &from, "1"], &["INCRBY", &to, "1"]], &changes),
+                };
+                (item % 2 == 1).then(|| delete("reserved")).into_iter().chain([transfer]).collect()
+            }
+        }
+    }
+}
+
+/// Only the keys of a transfer share a slot.
+fn key(session: &str, name: &str) -> String {
+    if matches!(name, "credit" | "reserved") { format!("{name}:{{{session}}}") } else { format!("{name}:{session}") }
+}
+
+fn words(words: &[&str]) -> Words {
+    words.iter().map(|word| (*word).to_owned()).collect()
+}
+
+/// The key of a session's lock.
+pub fn lock_key(session: &str, slot: LockSlot) -> String {
+    /// A hash tag for each slot.
+    static TAGS: std::sync::LazyLock<Vec<u32>> = std::sync::LazyLock::new(|| {
+        let mut tags = vec![0; 16_384];
+        // These numbers reach every slot.
+        (0..110_000).for_each(|tag: u32| tags[slot_of(&tag.to_string())] = tag);
+        tags
+    });
+    match slot {
+        LockSlot::Same => format!("{{{session}}}.lock"),
+        LockSlot::Other => format!("{{{}}}{session}.lock", TAGS[slot_of(session) ^ 1]),
+    }
+}
+
+fn slot_of(key: &str) -> usize {
+    Slot::of(key.as_bytes()).number().into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lock_is_in_its_sessions_slot_or_the_neighbouring_one() {
+        for session in (0..110_000).map(|number: u32| number.to_string()) {
+            let slots = [LockSlot::Same, LockSlot::Other].map(|slot| slot_of(&lock_key(&session, slot)));
+            assert_eq!(slots, [slot_of(&session), slot_of(&session) ^ 1]);
+        }
+    }
+}
