@@ -54,24 +54,24 @@ const DEVICES: [&str; 2] = ["laptop", "phone"];
 
 impl App {
     /// Those of 22 users. Most only have a cart, which keeps the load light enough for nine nodes on two cores.
-    pub const MIX: [Self; 22] = {
-        use App::{Cache, Cart, Counter, Index, Locked, Transfer};
-        use Atomically::{Script, Transaction};
-        let others = [
-            Locked(Script, LockSlot::Same),
-            Locked(Script, LockSlot::Other),
-            Locked(Transaction, LockSlot::Same),
-            Locked(Transaction, LockSlot::Other),
-            Counter,
-            Cache,
-            Cache,
-            Index,
-            Transfer(Script),
-            Transfer(Transaction),
-        ];
-        let mut mix = [Cart; 22];
-        mix.split_at_mut(others.len()).0.copy_from_slice(&others);
-        mix
+    #[rustfmt::skip]
+    pub const MIX: &[Self] = {
+        use {App::*, Atomically::*, LockSlot::*};
+        &[
+            Cart, Cart, Cart, Cart, Cart, Cart, Cart, Cart, Cart, Cart, Cart, Cart,
+            Locked(Script, Same), Locked(Script, Other), Locked(Transaction, Same), Locked(Transaction, Other),
+            Cache, Cache, Transfer(Script), Transfer(Transaction), Counter, Index,
+        ]
+    };
+
+    /// A shop in which every page takes a lock, mostly under its session's hash tag.
+    #[rustfmt::skip]
+    pub const LOCKS: &[Self] = {
+        use {App::*, Atomically::*, LockSlot::*};
+        &[
+            Locked(Script, Same), Locked(Script, Same), Locked(Script, Other),
+            Locked(Transaction, Same), Locked(Transaction, Same), Locked(Transaction, Other),
+        ]
     };
 
     /// Whether its pages delete keys that are not locks, and create them again. To the store, that is a logout and a login.

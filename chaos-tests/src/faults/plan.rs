@@ -1,6 +1,7 @@
 //! Turns rows and a seed into drills. Pure, so every binary gets the same ones.
 
 use super::{
+    apps::App,
     contract::Contract,
     fault::{Abilities, Fault, Links, Nodes},
     network::{Disconnect, Impairment},
@@ -19,6 +20,7 @@ pub struct Drill {
     pub target: Target,
     pub contract: Contract,
     pub is_grown: bool,
+    pub apps: &'static [App],
     /// For the users' arrivals.
     pub seed: u64,
 }
@@ -41,6 +43,7 @@ impl Drill {
             target: row.target,
             contract: row.contract,
             is_grown: row.is_grown,
+            apps: row.apps,
             seed: random.random(),
         }
     }
@@ -64,6 +67,7 @@ impl Drill {
             target: Target::Drawn,
             contract: Contract::SAFETY,
             is_grown: false,
+            apps: App::MIX,
             seed: random.random(),
         }
     }

@@ -1,6 +1,7 @@
 //! The rows of the report: each trouble, and what users may notice of it.
 
 use super::{
+    apps::App,
     contract::Contract,
     fault::{Fault, Fault::*, Links, Nodes},
     load::{Noise, Sessions},
@@ -21,6 +22,8 @@ pub struct Row {
     pub target: Target,
     /// Whether the cluster begins as one region, and the others are added before the drill.
     pub is_grown: bool,
+    /// Each user draws one.
+    pub apps: &'static [App],
 }
 
 /// The node at which a fault happens.
@@ -40,7 +43,7 @@ const fn row(
     contract: Contract,
     text: &'static str,
 ) -> Row {
-    Row { name, text, faults, seconds, contract, target: Target::ShardLeader, is_grown: false }
+    Row { name, text, faults, seconds, contract, target: Target::ShardLeader, is_grown: false, apps: App::MIX }
 }
 
 const fn at_control_leader(row: Row) -> Row {
@@ -49,6 +52,11 @@ const fn at_control_leader(row: Row) -> Row {
 
 const fn grown(row: Row) -> Row {
     Row { is_grown: true, ..row }
+}
+
+/// A returning region races its own users, and too few of the usual ones have a lock to lose that race.
+const fn with_locks(row: Row) -> Row {
+    Row { apps: App::LOCKS, ..row }
 }
 
 const CUT_OFF: &[Fault] = &[Impair(Links::Region, Cut)];
@@ -61,7 +69,7 @@ pub const CONTRACT: &[Row] = &[
     row("packet-loss", 10, &[Impair(Links::Wan, Loss(0.01))], Contract::WAIT, "all links drop 1 % of packets"),
     row("slow-link", 15, &[Impair(Links::Wan, Mbit(10)), Bulk(15)], Contract::WAIT, "links of 10 Mbit/s get a backlog of 15 MB"),
     row("large-packets", 14, &[Impair(Links::Pair, Mtu(1200)), Bulk(1)], Contract::WAIT, "a link drops packets above 1200 bytes"),
-    row("cut-5s-busy", 5, &[Impair(Links::Region, Cut), Bulk(4)], Contract::WAIT_OR_FAIL_OVER, "a region is cut off for 5 s, and has 4 MB to reconcile"),
+    with_locks(row("cut-5s-locks", 5, &[Impair(Links::Region, Cut), Bulk(4)], Contract::WAIT_OR_FAIL_OVER, "a region is cut off for 5 s with 4 MB to reconcile, and all saves check a lock")),
     row("slow-dns", 8, &[SlowDns, Drop(Links::Region, Reset)], Contract::WAIT, "DNS takes 1.2 s while a region reconnects"),
     row("slow-dns-local", 8, &[SlowDns, Drop(Links::LocalPeers, Reset)], Contract::WAIT, "DNS takes 1.2 s while a node reconnects to its region"),
     row("firewall", 8, &[Drop(Links::Region, Forget)], Contract::WAIT, "a region's firewall forgets all connections"),
@@ -72,7 +80,7 @@ pub const CONTRACT: &[Row] = &[
     row("zone", 6, &[Impair(Links::Zone, Cut), Kill(Nodes::Zone)], Contract::NODE_LOSS, "one of a region's three zones goes dark"),
     row("cut-4s", 4, CUT_OFF, Contract::WAIT_OR_FAIL_OVER, "a region is cut off for 4 s"),
     row("cut-5s", 5, CUT_OFF, Contract::WAIT_OR_FAIL_OVER, "a region is cut off for 5 s"),
-    row("cut-6s", 6, CUT_OFF, Contract::WAIT_OR_FAIL_OVER, "a region is cut off for 6 s"),
+    with_locks(row("cut-6s", 6, CUT_OFF, Contract::WAIT_OR_FAIL_OVER, "a region is cut off for 6 s, and all saves check a lock")),
     row("wan-6s", 6, WAN_DOWN, Contract::WAIT_OR_FAIL_OVER, "all links are down for 6 s"),
     row("cut-16s", 16, CUT_OFF, Contract::REGION_LOSS, "a region is lost: partitioned"),
     row("wan-12s", 12, WAN_DOWN, Contract::LONG_OUTAGE, "all links are down for 12 s"),

@@ -102,7 +102,7 @@ impl Stage<'_> {
             wait_until_healthy(cluster, &operator).await?;
         }
 
-        let users = Arc::new(Users::new(balancer.clone(), recorder.clone(), wording, self.rate));
+        let users = Arc::new(Users::new(balancer.clone(), recorder.clone(), wording, drill.apps, self.rate));
         users.populate(host.region, drill.contract.served_within_s.map_or(Duration::ZERO, |_| length)).await?;
         record_epochs(&operator, Host { region: 0, node: 0 }, &recorder).await?;
         let _watchers = watch(&operator, &balancer, &recorder);

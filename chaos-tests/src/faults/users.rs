@@ -45,6 +45,7 @@ pub struct Users {
     balancer: Arc<Balancer>,
     recorder: Recorder,
     wording: Wording,
+    apps: &'static [App],
     /// Pages per second and region.
     rate: usize,
     /// The sessions of the users who are logged in and not waiting for a page.
@@ -53,8 +54,14 @@ pub struct Users {
 }
 
 impl Users {
-    pub fn new(balancer: Arc<Balancer>, recorder: Recorder, wording: Wording, rate: usize) -> Self {
-        Self { balancer, recorder, wording, rate, idle: Mutex::default(), stopped: watch::Sender::new(false) }
+    pub fn new(
+        balancer: Arc<Balancer>,
+        recorder: Recorder,
+        wording: Wording,
+        apps: &'static [App],
+        rate: usize,
+    ) -> Self {
+        Self { balancer, recorder, wording, apps, rate, idle: Mutex::default(), stopped: watch::Sender::new(false) }
     }
 
     /// Logs in the first users, and enough others to leave the region `lost` for the time `outage`.
@@ -164,7 +171,8 @@ impl Users {
         let session = {
             let mut history = self.recorder.lock();
             // The users who time a failover send only two commands.
-            let app = if habit == Habit::Leaves { App::Cart } else { App::MIX[rand::random_range(0..App::MIX.len())] };
+            let app =
+                if habit == Habit::Leaves { App::Cart } else { self.apps[rand::random_range(0..self.apps.len())] };
             history.sessions.push(Session { key, home, habit, app, drops_cookie: rand::random(), pages: Vec::new() });
             history.sessions.len() - 1
         };
