@@ -6,8 +6,9 @@
 use std::collections::VecDeque;
 use tokio::sync::mpsc::UnboundedReceiver;
 
-/// How many uncompressed bytes of a stream may wait for the log. It is about two full batches, so that the log does not idle.
-const UNLOGGED_BYTES_MAX: usize = 1 << 20;
+/// How many uncompressed bytes of a stream may wait for the log. It fills all the entries that a log has in flight: less would slow
+/// replication on a slow disk, and so lose more writes in a failover.
+const UNLOGGED_BYTES_MAX: usize = 4 << 20;
 
 /// The events of one stream.
 pub(super) struct Inbox<'a, T> {
