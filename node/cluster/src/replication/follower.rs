@@ -4,7 +4,6 @@
 use super::{
     digest_schedule,
     followers::{Event, Followers},
-    inbox::Inbox,
     shedding::Shedding,
     urgency::Urgency,
 };
@@ -140,7 +139,6 @@ pub(crate) enum Ended {
 /// A batch that has been applied here.
 struct TakenIn {
     bytes: u64,
-    plain_bytes: usize,
     /// The source's index at the end of the batch.
     index: u64,
     echo_ms: Option<u64>,
@@ -397,7 +395,6 @@ impl Follower {
         let mut comparing = interval_at(begin_comparing, pause);
         comparing.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut asking, mut digests, mut suspects) = (FuturesUnordered::new(), None::<Digests>, BTreeSet::new());
-        let mut inbox = Inbox::new(arrivals, |event| matches!(event, Event::Expedite(_)));
         let mut frozen = std::pin::pin!(self.directory.health.until_down(node));
         loop {
             if let Some(Digests { homes, slots, .. }) =
@@ -416,8 +413,7 @@ impl Follower {
             tokio::select! {
                 biased;
                 Some(taken) = taking.next(), if !taking.is_empty() => {
-                    let TakenIn { bytes, plain_bytes, index, echo_ms, is_awaited, end_index, homes, old_stores } = taken?;
-                    inbox.unlogged_bytes -= plain_bytes;
+                    let TakenIn { bytes, index, echo_ms, is_awaited, end_index, homes, old_stores } = taken?;
                     taken_bytes += bytes;
                     logged_index = index;
                     self.copies.hold(self.source, FeedCursor { index, ..begin });
@@ -445,12 +441,11 @@ impl Follower {
                     let ping_ms = self.host.env().clock.boot_ms();
                     tick(taken_bytes, logged_index, Some(ping_ms));
                 }
-                // What has arrived from a lost source may be its users' last saves.
-                () = &mut frozen, if !inbox.has_backlog() => return Err(Ended::Silent),
-                event = timeout_at(silent_at, inbox.next()) => {
+                () = &mut frozen => return Err(Ended::Silent),
+                event = timeout_at(silent_at, arrivals.recv()) => {
                     let event = match event {
                         // A new stream would only queue behind the same bytes.
-                        Err(_) if inbox.has_backlog() || self.peers.rpc.is_transferring(node, SILENCE_MAX) => {
+                        Err(_) if self.peers.rpc.is_transferring(node, SILENCE_MAX) => {
                             silent_at = Instant::now() + SILENCE_MAX;
                             continue;
                         }
@@ -482,7 +477,6 @@ impl Follower {
                         tick(taken_bytes, logged_index, None);
                         continue;
                     }
-                    let plain_bytes = parts.iter().map(|part| part.len()).sum();
                     let Batch { after, next, as_of, echo_ms, end_index, is_awaited, acts, records, edits, old_stores, turned, receipts } =
                         decode_in(version, &std::mem::take(&mut parts).concat())?;
                     let acts = self.accepted_homes(acts)?;
@@ -498,8 +492,7 @@ impl Follower {
                     }
                     told = next;
                     let (bytes, index, homes) = (body.len() as u64, next.index, self.vouched_homes(&acts));
-                    inbox.unlogged_bytes += plain_bytes;
-                    let taken = TakenIn { bytes, plain_bytes, index, echo_ms, is_awaited, end_index, homes, old_stores };
+                    let taken = TakenIn { bytes, index, echo_ms, is_awaited, end_index, homes, old_stores };
                     let urgency = match (is_awaited, echo_ms) {
                         (true, _) => Urgency::Awaited,
                         (false, None) if turned.is_empty() => Urgency::of(&records, &edits, |key, record| self.asks_primary(key, record)),

@@ -9,7 +9,6 @@ pub(crate) mod digest_schedule;
 mod expedite;
 pub(crate) mod follower;
 pub(crate) mod followers;
-mod inbox;
 mod latest;
 pub mod revocations;
 pub(crate) mod sender;
