@@ -129,7 +129,21 @@ impl World {
         let numbers: Vec<u64> = (1..=founders).collect();
         world.found(&numbers).await;
         world.until("all shards have leaders", |world| world.all_ready()).await;
+        world.set_bounded().await;
         world
+    }
+
+    /// A lone region begins with `strong`. Tests that [connect](Self::connect) other regions ask for that if they need it.
+    async fn set_bounded(&self) {
+        use sojourn_core::region::{RegionCommand, RegionState};
+
+        let namespaces = RegionState::default().namespaces;
+        for default in namespaces.values().cloned() {
+            let change = RegionCommand::SetNamespace { name: default.name, policy: default.policy };
+            self.node(1).metadata.change(change).await.expect("agreed");
+        }
+        let is_applied = |world: &Self| world.running.values().all(|it| it.node.host.region().namespaces == namespaces);
+        self.until("all nodes have the setting", is_applied).await;
     }
 
     /// A region of three nodes that lead as many shards each as they should.
@@ -184,10 +198,10 @@ impl World {
         let disk = self.disks[&number].crash();
         self.disks.insert(number, disk);
         // Its tasks end; nothing reaches the disk any more.
-        for (_, shard) in running.node.host.shards.all() {
-            let _failed = shard.group.raft().shutdown().await;
-        }
-        let _failed = running.node.host.system.raft().shutdown().await;
+        // All at once: a group that went on and read its log would abort this process.
+        let (host, shards) = (&running.node.host, running.node.host.shards.all());
+        let shards = shards.into_iter().map(|(_, shard)| async move { shard.group.raft().shutdown().await });
+        let _failed = futures::future::join(futures::future::join_all(shards), host.system.raft().shutdown()).await;
         self.tell_clients();
     }
 
