@@ -200,7 +200,7 @@ pub struct Record {
 
 impl Record {
     /// The idle deadline of the tombstone that a rename leaves. The stored form of a record has no room for a flag.
-    pub(crate) const RENAMED: Stamp = 0;
+    pub const RENAMED: Stamp = 0;
 
     /// That of a collection whose last member was removed. As a number it also passes through regions that write an earlier format.
     pub(crate) const EMPTIED: Stamp = 1;

@@ -3,6 +3,7 @@
 pub mod admit;
 pub mod asking;
 pub mod bulk;
+pub mod end_cause;
 pub mod failover_wait;
 pub mod formats;
 pub mod json;
@@ -15,10 +16,10 @@ pub mod subscribers;
 pub mod turn;
 pub mod user_sessions;
 
-use crate::pipeline::end_cause::EndCause;
 use admit::Admission;
 use asking::{as_session, as_usage};
 use bulk::{BulkOperation, BulkOutcome};
+use end_cause::EndCause;
 use futures::future::{BoxFuture, FutureExt};
 use pauses::Pauses;
 use sojourn_consensus::shard::Notice;

@@ -1,15 +1,11 @@
 //! The pipeline as the [`Backend`] of the protocols.
 
-use super::{
-    Pipeline,
-    encode::Known,
-    end_cause::{self, EndCause},
-    reply::Reply,
-};
+use super::{Pipeline, encode::Known, end_cause, reply::Reply};
 use crate::backend::{
     Backend, Early, Hint, Read, Results, Topology, Unavailable,
     admit::Admission,
     bulk::{BulkOperation, BulkOutcome},
+    end_cause::EndCause,
     pauses::Pauses,
     programs::Interpreter,
     subscribers::Subscribers,

@@ -10,7 +10,7 @@
 
 mod backend;
 pub mod encode;
-pub mod end_cause;
+mod end_cause;
 mod isolation;
 pub mod memory_guard;
 pub mod migrating_rename;

@@ -25,7 +25,7 @@ impl ControlState {
             }
             fenced => fenced?,
         }
-        // So the order in which an operator gives several regions up does not matter.
+        // Regions that were given up for other handovers need not be forced again.
         let earlier = BTreeSet::from_iter(self.handovers().flat_map(Handover::silent_given_up));
         let sites = BTreeSet::from_iter(self.sites());
         for handover in self.regions.values_mut().filter_map(Region::handover_mut) {

@@ -5,8 +5,7 @@
 
 use super::{ShardRouter, TRY_TIMEOUT_MAX, leader_cache::KnownLeader, unanswered};
 use crate::{
-    backend::failover_wait::FailoverWait,
-    backend::{Results, Unavailable},
+    backend::{Results, Unavailable, failover_wait::FailoverWait},
     routing::{ForwardScope, writes::is_redirect},
     rpc::{local, request_age::RequestAge},
 };
