@@ -62,7 +62,7 @@ pub fn run(args: &FaultsArgs) -> anyhow::Result<()> {
     let unpacked = tempfile::tempdir()?;
     let old_release = match &args.upgrade_from {
         Some(program) => Some(resolve(program)?),
-        None => released::are_configured().then(|| released::sojourn(released::FIFTH, unpacked.path())).transpose()?,
+        None => released::are_configured().then(|| released::sojourn(released::SIXTH, unpacked.path())).transpose()?,
     };
     // Each waiting page holds a connection.
     let files = getrlimit(Resource::Nofile);
