@@ -7,6 +7,7 @@
 use super::{
     Regions,
     hands::{self, By, Hands},
+    history::Asked,
 };
 use crate::{
     ledger::{Book, Seen},
@@ -137,6 +138,8 @@ pub struct Reference {
     pub histories: BTreeMap<Key, Vec<Change>>,
     /// What became of requests, by sender and sequence, each time that they were applied.
     requests: BTreeMap<(u64, u64), Vec<Applied>>,
+    /// When clients got the replies to those that they got one for.
+    replies: BTreeMap<(u64, u64), Duration>,
     /// In no order.
     pub assumed: Vec<Assumed>,
     /// In no order.
@@ -183,6 +186,11 @@ pub fn replay(regions: &Regions) -> Result<Reference, String> {
     }
     reference.histories.values_mut().for_each(|history| history.sort_by_key(Change::rank));
     reference.requests.values_mut().for_each(|all| all.sort_by_key(|applied| applied.at));
+    for call in regions.history.calls() {
+        if let (Asked::Write { command, .. }, Some(ended)) = (&call.asked, call.ended) {
+            reference.replies.insert((command.request.origin, command.request.sequence), ended.at);
+        }
+    }
     Ok(reference)
 }
 
@@ -320,7 +328,20 @@ impl Reference {
     /// The first application of a request that did more than to repeat an answer or to refuse; of those that others who act later
     /// had, if there is one.
     pub fn effective(&self, command: &Command) -> Option<&Applied> {
-        let all = self.applied(command);
+        self.effective_among(self.applied(command))
+    }
+
+    /// The same among the applications before the reply. In a split brain, an earlier attempt can be applied on the other side later,
+    /// and the client knows nothing of that.
+    pub fn acknowledged(&self, command: &Command) -> Option<&Applied> {
+        let (all, replied) =
+            (self.applied(command), self.replies.get(&(command.request.origin, command.request.sequence)));
+        self.effective_among(
+            &all[..all.partition_point(|applied| replied.is_none_or(|replied| applied.at <= *replied))],
+        )
+    }
+
+    fn effective_among<'a>(&self, all: &'a [Applied]) -> Option<&'a Applied> {
         let done = || all.iter().filter(|applied| !matches!(applied.outcome, Outcome::Refused(_)));
         // A fenced primary still repeats its answer to a late duplicate, which keeps nothing.
         let is_kept = |(number, applied): &(usize, &Applied)| {
@@ -389,4 +410,41 @@ fn rank_of(record: &Record) -> Rank {
 /// Whether a session ended because whoever made a page did not know it: its tombstone goes at once.
 fn was_unknown(effect: &Effect) -> bool {
     matches!(effect.record.life.get(), Life::Dead { at, collect_at, expired: true } if at == collect_at)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{asking, regions::hands::Opening};
+    use sojourn_core::Request;
+
+    #[test]
+    fn a_reply_does_not_acknowledge_a_later_application_of_its_request() {
+        let [isolated, other] = [RegionId(1), RegionId(3)];
+        let applied = |region: RegionId, second| {
+            let at = Duration::from_secs(second);
+            let by = By { region, shard: ShardId(0), home: region, epoch: 1, stamp: 0, index: 0, at };
+            let (region, outcome) = (usize::from(region.0), Outcome::Done);
+            Applied { region, at, outcome, found: None, has_changed: true, stamp: 0, rank: None, by: Some(by) }
+        };
+        let mut reference = Reference::default();
+        reference.hands.openings.push(Opening {
+            home: isolated,
+            epoch: 2,
+            at: Duration::from_secs(28),
+            acting: [RegionId(0)].into(),
+            former: [isolated].into(),
+            answered: BTreeSet::new(),
+            cut: BTreeMap::new(),
+            stays: false,
+            is_given_up: false,
+        });
+        reference.requests.insert((3, 6), vec![applied(isolated, 24), applied(other, 27)]);
+        reference.replies.insert((3, 6), Duration::from_secs(24));
+        let request = Request { origin: 3, sequence: 6, settled: 6 };
+        let command = Command { request, ..asking::nameless(&asking::key("session").unwrap(), Op::Destroy) };
+
+        let found = [reference.acknowledged(&command), reference.effective(&command)];
+        assert_eq!(found.map(|applied| applied.unwrap().region), [1, 3]);
+    }
 }

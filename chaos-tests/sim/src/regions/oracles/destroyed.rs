@@ -24,7 +24,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         if !matches!(command.op, Op::Destroy) || outcomes.first() != Some(&Outcome::Count(1)) {
             continue;
         }
-        let applied = evidence.reference.effective(command);
+        let applied = evidence.reference.acknowledged(command);
         let by = applied.and_then(|applied| applied.by.as_ref());
         if by.is_some_and(|by| evidence.is_lost_for_good(by)) && evidence.may_be_lost(command) {
             findings.coverage.exempt(exemptions::FORGOTTEN_LOGOUT);

@@ -67,7 +67,7 @@ pub struct Evidence<'a> {
 impl Evidence<'_> {
     /// Whether what a client was told of a write may be missing where others act later. Not so where writes wait for other regions.
     pub fn may_be_lost(&self, command: &Command) -> bool {
-        let Some(applied) = self.reference.effective(command) else { return false };
+        let Some(applied) = self.reference.acknowledged(command) else { return false };
         let is_logout = command.op == Op::Destroy && applied.outcome == Outcome::Count(1);
         // Reconciliation repeats the delete in another region, which has acknowledged nothing.
         let is_confirmed = |change: &Change| {

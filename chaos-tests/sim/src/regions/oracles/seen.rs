@@ -33,7 +33,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         let (key, rank, read, is_durable) = match &call.asked {
             Asked::Write { command, told: Told::Outcomes(outcomes) } => {
                 let refused = matches!(outcomes.first(), Some(Outcome::Refused(_)));
-                let rank = evidence.reference.effective(command).and_then(|applied| applied.rank);
+                let rank = evidence.reference.acknowledged(command).and_then(|applied| applied.rank);
                 (&command.key, rank.filter(|_| !refused), false, !evidence.may_be_lost(command))
             }
             Asked::Read { key, answer: Some(Some(view)), .. } => {
