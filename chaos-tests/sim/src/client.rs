@@ -7,6 +7,7 @@
 use super::{
     asking, faults,
     ledger::{Asked, Told},
+    refusals,
     workload::{Cell, Nature, Rename, Step, Taste},
     world::{End, World},
 };
@@ -209,7 +210,7 @@ impl Client {
                 Ok(outcome) => outcomes.push(outcome),
                 Err(error) => {
                     self.world.ledger.count(format!("refused: {}", name(&error)));
-                    if !matches!(error, Unavailable::DiskFull | Unavailable::Overloaded { .. }) {
+                    if refusals::leaves_doubt(&error) {
                         return Told::Unknown;
                     }
                     refusal = Some(error.to_string());

@@ -27,6 +27,7 @@ mod oracles;
 mod plan;
 mod prove;
 mod reference;
+mod refusals;
 mod regions;
 mod runner;
 mod scene;

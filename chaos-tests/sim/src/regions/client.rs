@@ -9,6 +9,7 @@ use super::{
 use crate::{
     client::{ASKS_AGAIN_WITHIN, name},
     ledger::Told,
+    refusals,
     regions::workload::Nature,
 };
 use rand::{Rng, SeedableRng, rngs::StdRng};
@@ -116,7 +117,7 @@ impl Client {
         command.request = Request { origin: self.number, sequence: self.sequence, settled: self.sequence };
         let asked = Asked::Write { command: Box::new(command.clone()), told: Told::Unknown };
         let call = self.regions.history.asked(self.number, region, asked);
-        let (mut told, asked_at) = (Told::Unknown, self.regions.suspended());
+        let (mut told, mut is_in_doubt, asked_at) = (Told::Unknown, false, self.regions.suspended());
         for turn in 0..TRIES {
             if turn > 0 {
                 tokio::time::sleep(Duration::from_millis(self.rng.random_range(1..600))).await;
@@ -125,24 +126,30 @@ impl Client {
                 }
                 self.regions.history.ledger.count("writes asked again");
             }
-            if let Some(outcome) = self.try_write(region, &command).await {
-                self.learn(&command, &outcome);
-                told = Told::Outcomes(vec![outcome]);
+            match self.try_write(region, &command).await {
+                Told::Unknown => (told, is_in_doubt) = (Told::Unknown, true),
+                Told::Nothing(_) if is_in_doubt => {}
+                certain => told = certain,
+            }
+            if let Told::Outcomes(outcomes) = &told {
+                outcomes.iter().for_each(|outcome| self.learn(&command, outcome));
                 break;
             }
         }
         self.regions.history.told(call, told);
     }
 
-    /// Asks once; none if nobody knows what became of it.
-    async fn try_write(&mut self, region: usize, command: &Command) -> Option<Outcome> {
-        let write = self.regions.all[region].any(&mut self.rng)?.write(command.clone());
-        match write.await.ok()? {
-            Ok(outcome) => Some(outcome),
-            Err(error) => {
+    /// Asks once.
+    async fn try_write(&mut self, region: usize, command: &Command) -> Told {
+        let write = self.regions.all[region].any(&mut self.rng).map(|running| running.write(command.clone()));
+        let Some(write) = write else { return Told::Nothing("the node is down".to_owned()) };
+        match write.await {
+            Ok(Ok(outcome)) => Told::Outcomes(vec![outcome]),
+            Ok(Err(error)) => {
                 self.regions.history.ledger.count(format!("refused: {}", name(&error)));
-                None
+                if refusals::leaves_doubt(&error) { Told::Unknown } else { Told::Nothing(error.to_string()) }
             }
+            Err(_node_ended) => Told::Unknown,
         }
     }
 

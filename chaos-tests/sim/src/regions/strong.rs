@@ -2,7 +2,7 @@
 //! created, changed, deleted and created again. The oracle `linearizable` judges what they were told.
 
 use super::{Regions, areas, history::Moment, settling};
-use crate::scenes::Redis;
+use crate::{refusals, scenes::Redis};
 use parking_lot::Mutex;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use redis::Value as Reply;
@@ -55,8 +55,10 @@ pub struct Call {
     pub region: usize,
     pub request: Request,
     pub invoked: Moment,
-    /// `None` after an error or a timeout: a write may then be applied at any time.
+    /// `None` after an error or a timeout: a write may then be applied at any time, unless it was refused.
     pub ended: Option<(Moment, Reply)>,
+    /// Whether its error means that it was not applied.
+    pub is_refused: bool,
 }
 
 /// What the oracle needs.
@@ -157,7 +159,7 @@ async fn ask(regions: &Regions, (region, redis): (usize, &mut Redis), requests: 
         for (key, request) in requests {
             let calls = record.calls.entry(key.clone()).or_default();
             numbers.push(calls.len());
-            calls.push(Call { region, request: *request, invoked, ended: None });
+            calls.push(Call { region, request: *request, invoked, ended: None, is_refused: false });
         }
     }
     let reply = match requests {
@@ -171,13 +173,17 @@ async fn ask(regions: &Regions, (region, redis): (usize, &mut Redis), requests: 
             regions.history.ledger.count("strong: transactions");
             replies
         }
-        Some(reply) => vec![reply],
+        // The error of a transaction is that of all its commands.
+        Some(reply) => vec![reply; requests.len()],
     };
     for (((key, _), number), reply) in requests.iter().zip(numbers).zip(replies) {
+        let mut record = regions.strong.lock();
+        let Some(call) = record.calls.get_mut(key).and_then(|calls| calls.get_mut(number)) else { continue };
         if matches!(reply, Reply::ServerError(_)) {
-            regions.history.ledger.count("strong: errors");
-        } else if let Some(calls) = regions.strong.lock().calls.get_mut(key) {
-            calls[number].ended = Some((ended, reply));
+            call.is_refused = refusals::is_refusal(&reply);
+            regions.history.ledger.count(if call.is_refused { "strong: refusals" } else { "strong: errors" });
+        } else {
+            call.ended = Some((ended, reply));
         }
     }
     true

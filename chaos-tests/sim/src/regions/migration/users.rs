@@ -2,6 +2,7 @@
 
 use super::{key, note_phases};
 use crate::{
+    refusals,
     regions::{Regions, history::Moment},
     scenes::Redis,
 };
@@ -177,6 +178,7 @@ async fn ask(regions: &Regions, (region, redis): (usize, &mut Redis), key: &Key,
     let (is_write, value) = match &reply {
         // It shows that there is a session, but not its value.
         Some(Reply::Int(1)) if matches!(request, Request::Expire) => return Some(true),
+        Some(reply) if refusals::is_refusal(reply) => return Some(false),
         Some(Reply::Nil) => (false, None),
         Some(Reply::BulkString(text)) => (false, String::from_utf8_lossy(text).parse().ok()),
         _ => (written.is_some(), written.flatten()),

@@ -1,4 +1,5 @@
-//! Nothing acknowledged is lost: some region has every write that a client was told of, as it was told.
+//! Nothing acknowledged is lost: some region has every write that a client was told of, as it was told. No refused write
+//! has an effect.
 
 use super::{Evidence, Findings};
 use crate::{
@@ -24,8 +25,12 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
                 }
                 findings.coverage.count("writes acknowledged");
             }
-            _unknown if applied.is_empty() => findings.coverage.count("writes unknown and not applied"),
-            _unknown => findings.coverage.count("writes unknown and applied"),
+            Told::Nothing(why) if applied.iter().any(|applied| !matches!(applied.outcome, Outcome::Refused(_))) => {
+                findings.report(format!("call {number}: refused ({why}), but regions have {applied:?}"));
+            }
+            Told::Nothing(_) => findings.coverage.count("writes refused without effect"),
+            Told::Unknown if applied.is_empty() => findings.coverage.count("writes unknown and not applied"),
+            Told::Unknown => findings.coverage.count("writes unknown and applied"),
         }
         if applied.iter().any(|applied| applied.region != call.region) {
             findings.coverage.count("writes ordered in another region");

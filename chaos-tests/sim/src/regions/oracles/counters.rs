@@ -24,7 +24,8 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
                 Some(Outcome::Count(sum)) if told.entry(&command.key).or_default().insert(*sum) => {}
                 other => findings.report(format!("call {number}: an addition was told {other:?}, or another was too")),
             },
-            Told::Unknown | Told::Nothing(_) => *unknown.entry(&command.key).or_default() += 1,
+            Told::Unknown => *unknown.entry(&command.key).or_default() += 1,
+            Told::Nothing(_) => {}
         }
     }
     let counters = evidence.sessions.values().filter(|session| session.nature == Nature::Counter);

@@ -66,8 +66,8 @@ fn apply(value: Option<i64>, request: Request) -> (Option<i64>, Reply) {
 /// # Errors
 /// There is none. No order explains this call.
 fn search<'a>(calls: &'a [Call], has_reads: bool, allowed: &[Anomaly]) -> Result<bool, &'a Call> {
-    let calls =
-        Vec::from_iter(calls.iter().filter(|call| has_reads && call.ended.is_some() || !call.request.is_read()));
+    let counts = |call: &&Call| !call.is_refused && (has_reads && call.ended.is_some() || !call.request.is_read());
+    let calls = Vec::from_iter(calls.iter().filter(counts));
     let (mut stack, mut seen, mut furthest) = (vec![(0_u128, None)], HashSet::new(), None);
     while let Some((done, value)) = stack.pop() {
         let open = || calls.iter().enumerate().filter(move |(number, _)| done & (1 << number) == 0);
@@ -136,8 +136,20 @@ mod tests {
             request,
             invoked: moment(at),
             ended: Some((moment(at + 1), reply)),
+            is_refused: false,
         });
         matches!(search(&Vec::from_iter(calls), true, allowed), Ok(true))
+    }
+
+    #[test]
+    fn a_failed_write_explains_a_read_only_if_it_was_not_refused() {
+        let accepts = |is_refused| {
+            let write = Call { region: 0, request: Request::Set(1), invoked: moment(0), ended: None, is_refused };
+            let ended = Some((moment(2), Reply::BulkString(b"1".into())));
+            let read = Call { region: 0, request: Request::Get, invoked: moment(1), ended, is_refused: false };
+            search(&[write, read], true, &[]).is_ok()
+        };
+        assert_eq!([false, true].map(accepts), [true, false]);
     }
 
     #[test]
