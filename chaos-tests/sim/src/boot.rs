@@ -107,7 +107,7 @@ pub(super) async fn open(parts: Parts) -> Result<(RegionNode, Option<Joined>), N
     };
     rpc.serve(Arc::new(NotJoinedYet));
     network.attach(options.node, Some(Arc::new(Living { life: life.clone(), receiver: rpc.receiver() })));
-    let gate = seat.gate(&env, options.node, &life, rpc.receiver());
+    let gate = options.has_neighbours.then(|| seat.gate(&env, options.node, &life, rpc.receiver())).flatten();
     let node = RegionNode::start(env, log, rpc, options).await?;
     let joined = gate.and_then(|gate| seat.join(gate, &node));
     Ok((node, joined))

@@ -65,6 +65,8 @@ pub struct World {
     under_way: Arc<RwLock<()>>,
     /// A machine that clients leave alone.
     reserved: Mutex<Option<usize>>,
+    /// Whether nodes start without the other regions in their configuration.
+    is_alone: Mutex<bool>,
     shards_seen: Mutex<u32>,
     snapshot_entries: u64,
     unsaved_age_max: Duration,
@@ -196,6 +198,7 @@ impl World {
             suspended: suspended.clone(),
             under_way: Arc::default(),
             reserved: Mutex::default(),
+            is_alone: Mutex::default(),
             shards_seen: Mutex::new(seat.shards),
             seat,
             snapshot_entries: rng.random_range(15..=120),
@@ -325,6 +328,11 @@ impl World {
     /// Says from now on whether a machine may run.
     pub fn set_standing(&self, number: usize, standing: Standing) {
         self.machines[number].state.lock().standing = standing;
+    }
+
+    /// Sets whether the nodes that start from now on form a single-region cluster.
+    pub fn set_alone(&self, is_alone: bool) {
+        *self.is_alone.lock() = is_alone;
     }
 
     /// Whether a machine may run.
@@ -510,15 +518,16 @@ impl World {
         let Seat { nodes, .. } = self.seat;
         let founders = self.machines.iter().map(|machine| machine.id).filter(|id| id.0 <= nodes);
         let founders = founders.map(|id| self.seat.founder(id)).collect();
+        let has_neighbours = self.seat.abroad.is_some() && !*self.is_alone.lock();
         let mut options = NodeOptions {
             world: 7,
             region: self.seat.region,
             region_name: self.seat.name.clone(),
             coordinates: None,
-            has_neighbours: self.seat.abroad.is_some(),
+            has_neighbours,
             is_witness: self.plan.has_witness() && self.seat.region.0 == self.plan.regions,
             // A region that is alone keeps no feed, so `follower` could only ever copy it.
-            is_followed: self.seat.abroad.is_some() || self.plan.seed % 2 == 1,
+            is_followed: has_neighbours || self.plan.seed % 2 == 1,
             node: machine.id,
             disk: u128::from(machine.id.0),
             addresses: self.seat.addresses(machine.id),

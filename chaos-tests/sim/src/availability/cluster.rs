@@ -7,12 +7,15 @@ use crate::{
     faults,
     regions::contacts::Contacts,
     seat::{Abroad, Seat},
-    world::{Running, World},
+    world::{End, Running, World},
 };
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use sojourn_cluster::{
-    backend::Backend, control::ControlOptions, replication::StreamBounds, rpc::directory::Neighbour,
+    backend::{Backend, pauses},
+    control::ControlOptions,
+    replication::StreamBounds,
+    rpc::directory::Neighbour,
 };
 use sojourn_consensus::peers::{
     RemoteRoster,
@@ -23,6 +26,7 @@ use sojourn_core::{
     control::{ControlCommand, FailoverMode},
     minted_ids::MintKey,
     policy::Policy,
+    region::{RegionCommand, RegionOutcome},
 };
 use sojourn_resp::{RespOptions, Server};
 use sojourn_storage::env::{Life, millis};
@@ -65,6 +69,14 @@ impl Node {
     }
 }
 
+/// What the Redis listener does in a real process.
+async fn detect_pauses(pauses: Arc<pauses::Pauses>) {
+    loop {
+        pauses.look();
+        sleep(pauses::LOOK_EVERY).await;
+    }
+}
+
 impl Cluster {
     pub fn start(plan: &Plan, scenario: &Scenario, rng: &mut StdRng) -> Self {
         let (wan, consistency) = (SimulatedNetwork::with_window(WINDOW_FRAMES), scenario.consistency);
@@ -103,7 +115,9 @@ impl Cluster {
             };
             let world = faults::set_up(plan, seat, Suspended::default(), rng);
             faults::calm(&world);
-            faults::switch_on(&world, 50, rng);
+            if !scenario.has_grown {
+                faults::switch_on(&world, 50, rng);
+            }
             world
         });
         let cluster = Self { regions: regions.collect(), wan, servers: Mutex::default() };
@@ -133,7 +147,9 @@ impl Cluster {
         // Nodes without clients run the scripts of other regions.
         for (node, running) in Node::all().filter_map(|node| Some((node, self.running(node)?))) {
             servers.entry(node).or_insert_with(|| {
-                (running.life, Server::new(Arc::new(running.node.pipeline()), RespOptions::default(), ADDRESS))
+                let server = Server::new(Arc::new(running.node.pipeline()), RespOptions::default(), ADDRESS);
+                drop(running.life.spawn(detect_pauses(server.pauses.clone())));
+                (running.life, server)
             });
         }
         let (life, server) = servers.get(&node)?;
@@ -145,7 +161,10 @@ impl Cluster {
     }
 
     /// Waits until all nodes vote and have the scenario's settings. Returns the control group's leader.
-    pub async fn until_ready(&self, scenario: &Scenario) -> Node {
+    pub async fn until_ready(&self, scenario: &Scenario, rng: &mut StdRng) -> Node {
+        if scenario.has_grown {
+            self.grow(rng).await;
+        }
         self.until_bootstrapped().await;
         while self.configure(scenario).await.is_none() {
             sleep(seconds(1)).await;
@@ -153,6 +172,30 @@ impl Cluster {
         // Shards log the other regions' epochs and wait out inherited key leases, and leases of the old length end.
         sleep(seconds(12)).await;
         self.until_bootstrapped().await
+    }
+
+    /// Runs the first region alone and changes a setting there. Then restarts it with the others in its configuration.
+    async fn grow(&self, rng: &mut StdRng) {
+        let first = &self.regions[0];
+        first.set_alone(true);
+        faults::switch_on(first, 50, rng);
+        while self.raise_size_warning().await.is_none() {
+            sleep(seconds(1)).await;
+        }
+        first.end_all(End::Process);
+        first.set_alone(false);
+        self.regions.iter().for_each(|region| faults::switch_on(region, 50, rng));
+    }
+
+    /// A default namespace that nobody has changed would simply get the settings of the larger cluster.
+    async fn raise_size_warning(&self) -> Option<()> {
+        let running = self.running(Node::default())?;
+        let namespace = running.node.store.region().namespaces.get(&NamespaceId(0))?.clone();
+        running.node.host.agreed()?;
+        let policy = Policy { size_warn_bytes: namespace.policy.size_warn_bytes + 1, ..namespace.policy };
+        let set = RegionCommand::SetNamespace { name: namespace.name, policy };
+        let outcome = running.spawn(|node| async move { node.store.change_region(set).await }).await.ok()?.ok()?;
+        (!matches!(outcome, RegionOutcome::Refused(_))).then_some(())
     }
 
     async fn until_bootstrapped(&self) -> Node {

@@ -5,6 +5,8 @@ use super::{
     request::{Home, Operation, Request},
     scenario::{NODES_PER_REGION, Node, seconds},
 };
+use crate::refusals;
+use futures::FutureExt;
 use parking_lot::Mutex;
 use sojourn_storage::env::tasks;
 use std::{collections::VecDeque, sync::Arc, time::Duration};
@@ -19,10 +21,21 @@ const PATIENCE: Duration = seconds(3);
 /// The values in a reply, flattened; nil is the empty string.
 pub type Reply = Vec<String>;
 
+/// Why a command has no result.
+#[derive(Clone, Debug)]
+pub enum Failure {
+    /// All nodes of the region are down.
+    NotSent,
+    /// This error reply, which means that nothing was applied.
+    Refused(String),
+    /// A timeout, a broken connection, or an error that says that a write may be applied.
+    InDoubt,
+}
+
 struct Call {
     request: Request,
     words: Vec<String>,
-    reply: oneshot::Sender<Reply>,
+    reply: oneshot::Sender<Result<Reply, Failure>>,
 }
 
 pub struct Connection {
@@ -41,7 +54,6 @@ impl Connection {
     }
 
     /// The same to a given node.
-    #[cfg(test)]
     pub fn to(run: &Arc<Run>, node: Node) -> Self {
         Self { link: Mutex::new((node.machine + NODES_PER_REGION - 1, None)), ..Self::new(run, node.region) }
     }
@@ -55,24 +67,34 @@ impl Connection {
         Self { is_multiplexed: true, ..self }
     }
 
-    /// Sends a command whose words have no spaces. See [`Self::send_words`].
+    /// Sends a command whose words have no spaces. See [`Self::send_words`]. `None` if it fails.
     pub fn send(&self, operation: Operation, home: Home, command: &str) -> impl Future<Output = Option<Reply>> + use<> {
+        self.attempt(operation, home, command).map(Result::ok)
+    }
+
+    /// The same for a caller who has to know whether a failed write may be applied.
+    pub fn attempt(
+        &self,
+        operation: Operation,
+        home: Home,
+        command: &str,
+    ) -> impl Future<Output = Result<Reply, Failure>> + use<> {
         self.send_words(operation, home, command.split(' ').map(str::to_owned).collect())
     }
 
-    /// Sends a command at once, in one write with those that follow before the caller waits. `None` if it fails.
+    /// Sends a command at once, in one write with those that follow before the caller waits.
     pub fn send_words(
         &self,
         operation: Operation,
         home: Home,
         words: Vec<String>,
-    ) -> impl Future<Output = Option<Reply>> + use<> {
+    ) -> impl Future<Output = Result<Reply, Failure>> + use<> {
         let ((reply, replied), sent, is_multiplexed) = (oneshot::channel(), self.run.now(), self.is_multiplexed);
         if let Some((node, calls)) = self.open() {
             let request = Request { is_multiplexed, ..Request::new(operation, home, node, sent) };
             drop(calls.send(Call { request, words, reply }));
         }
-        async { replied.await.ok() }
+        async { replied.await.unwrap_or(Err(Failure::NotSent)) }
     }
 
     /// Moves on to the next node if the connection has broken. `None` if all nodes of the region are down.
@@ -111,23 +133,22 @@ async fn serve(run: Arc<Run>, mut stream: DuplexStream, mut calls: mpsc::Unbound
             () = run.until(due.unwrap_or_default()), if due.is_some() => break "no reply",
         }
         while let Some(reply) = take_reply(&mut input) {
-            finish_first(&run, &mut waiting, reply);
+            let is_in_doubt = reply.as_ref().is_err_and(|error| refusals::reply_leaves_doubt(error));
+            finish_first(&run, &mut waiting, reply, is_in_doubt);
         }
     };
     while !waiting.is_empty() {
-        finish_first(&run, &mut waiting, Err(error.to_owned()));
+        finish_first(&run, &mut waiting, Err(error.to_owned()), true);
     }
 }
 
-fn finish_first(run: &Run, waiting: &mut VecDeque<Call>, result: Result<Reply, String>) {
+fn finish_first(run: &Run, waiting: &mut VecDeque<Call>, result: Result<Reply, String>, is_in_doubt: bool) {
     let Some(Call { request, words, reply }) = waiting.pop_front() else { return };
     if let Some(next) = waiting.front_mut() {
         next.request.first_in_line = run.now();
     }
     check(run, request, &words.join(" "), &result);
-    if let Ok(values) = result {
-        drop(reply.send(values));
-    }
+    drop(reply.send(result.map_err(|error| if is_in_doubt { Failure::InDoubt } else { Failure::Refused(error) })));
 }
 
 /// Judges a request that has just ended.

@@ -103,7 +103,8 @@ fn meets_failback(request: &Request, outage: &Range<Duration>, changes: LastChan
 
 /// Whether a request has failed rather than hold up the others of its connection.
 fn has_given_way(request: &Request) -> bool {
-    request.is_multiplexed && request.failed_with("CLUSTERDOWN")
+    let is_in_doubt = request.failed_with("INDOUBT") && !request.failed_with("durable in its own region");
+    request.is_multiplexed && (request.failed_with("CLUSTERDOWN") || is_in_doubt)
 }
 
 fn of_rehoming(scenario: &Scenario, request: &Request) -> Allowance {
@@ -171,7 +172,7 @@ fn allowance(scenario: &Scenario, request: &Request, outage: &Range<Duration>, c
             let is_recalled = is_leased && follows(request, changes.leader.max(changes.primary));
             Allowance { round_trips: is_recalled.into(), ..Allowance::default() }
         }
-        (Fault::NodeKilled | Fault::NodeFrozen | Fault::NodeIsolated, _)
+        (Fault::NodeKilled | Fault::NodeFrozen | Fault::NodePaused | Fault::NodeIsolated, _)
             if request.node == scenario.victim && request.sent < outage.end + ELECTION =>
         {
             ANYTHING
@@ -213,6 +214,12 @@ fn of_cut_link(scenario: &Scenario, request: &Request, outage: &Range<Duration>)
     Allowance { round_trips, wait, error: false }
 }
 
+/// Whether a request is that of a user at home with a connection of their own, in an outage that must cause no error.
+fn only_waits(scenario: &Scenario, request: &Request) -> bool {
+    let is_at_home = request.home == Home::In(request.node.region) && !request.is_multiplexed;
+    is_at_home && scenario.fault == Fault::ShortOutage && scenario.second_fault_at.is_none()
+}
+
 fn of_lost_region(
     scenario: &Scenario,
     request: &Request,
@@ -226,7 +233,7 @@ fn of_lost_region(
     let left_until = |time: Duration| time.saturating_sub(request.first_in_line);
     match exposure {
         _ if request.sent > caught_up + FAILBACK => Allowance::default(),
-        Exposure::Inside if request.sent < caught_up => ANYTHING,
+        Exposure::Inside if request.sent < caught_up => Allowance { error: !only_waits(scenario, request), ..ANYTHING },
         _ if meets_failback(request, outage, changes) => {
             Allowance { round_trips: 2, wait: FAILBACK_WAIT, error: false }
         }
@@ -278,6 +285,7 @@ mod tests {
             far_region: None,
             lease: seconds(3),
             is_rehoming: false,
+            has_grown: false,
             has_planned_failover: false,
             second_fault_at: None,
             victim: Node { region: 1, machine: 0 },

@@ -48,7 +48,7 @@ async fn begin(run: &Arc<Run>, until: Duration) {
         Fault::NodeKilled => {
             region.end(machine, End::Process);
         }
-        Fault::NodeFrozen => region.stop(machine, true),
+        Fault::NodeFrozen | Fault::NodePaused => region.stop(machine, true),
         Fault::NodeIsolated => (1..NODES_PER_REGION).for_each(|steps| cut_local_link(run, steps)),
         Fault::LocalLinkCut => cut_local_link(run, 1),
         Fault::CannotReceive => {
@@ -66,7 +66,7 @@ async fn begin(run: &Arc<Run>, until: Duration) {
         Fault::Congestion => congest(run).await,
         Fault::DelayJump => run.cluster.set_delay(DELAY_MAX, run.scenario.far_region),
         Fault::BriefPause | Fault::RegionFrozen => machines.for_each(|machine| region.stop(machine, true)),
-        Fault::BriefPartition | Fault::RegionPartitioned => partition(run),
+        Fault::BriefPartition | Fault::ShortOutage | Fault::RegionPartitioned => partition(run),
         Fault::LinkCut => cut_link(run, run.scenario.healthy_region()),
         Fault::LinkCutOneWay => cut(run, run.scenario.victim.region, run.scenario.healthy_region()),
         Fault::LinkFlapping => {

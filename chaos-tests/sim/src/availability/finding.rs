@@ -22,6 +22,10 @@ pub enum Symptom<'a> {
     TwoLockHolders,
     /// A rate limiter lost a call, or counted one twice.
     WrongCount,
+    /// Data that one user writes lacks an acknowledged write, or shows a refused one or a part of one.
+    WrongData,
+    /// A write that raced with no other was refused, and not for an outage.
+    NeedlessRefusal,
     /// A session exists after an acknowledged logout.
     UndoneLogout,
     /// A region was failed over that was healthy, or only briefly away.

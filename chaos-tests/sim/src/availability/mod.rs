@@ -14,6 +14,8 @@ mod finding;
 #[cfg(test)]
 mod handovers;
 #[cfg(test)]
+mod ordinary_trouble;
+#[cfg(test)]
 mod partial_failures;
 pub mod prove;
 mod request;
@@ -96,7 +98,7 @@ async fn play_with(
     let ledger = Ledger::new(plan.print, String::new());
     let cluster = Cluster::start(plan, &scenario, &mut rng);
     let regions = cluster.regions.clone();
-    if let Ok(control_leader) = timeout(READY_WITHIN, cluster.until_ready(&scenario)).await {
+    if let Ok(control_leader) = timeout(READY_WITHIN, cluster.until_ready(&scenario, &mut rng)).await {
         if rng.random() || scenario.hits_control_leader {
             scenario.victim = control_leader;
         }

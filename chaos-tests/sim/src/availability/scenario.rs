@@ -29,12 +29,16 @@ pub enum Fault {
     NodeKilled,
     /// One node stops answering, like a lost machine.
     NodeFrozen,
+    /// One node's process is paused for 4 s, as by a live migration of its machine.
+    NodePaused,
     /// All links between regions slow down to 400 ms one way.
     DelayJump,
     /// A region is frozen for 2 s.
     BriefPause,
     /// A region is partitioned for 2 s.
     BriefPartition,
+    /// A region is partitioned for 5 s, so it is failed over, but its users only wait.
+    ShortOutage,
     /// All nodes of a region are killed.
     RegionKilled,
     /// All nodes of a region stop answering.
@@ -77,11 +81,11 @@ impl Fault {
     /// How soon the region has to be failed over with the default lease; `None` if it must not be.
     fn failover_within(self) -> Option<Duration> {
         match self {
-            Self::None | Self::NodeKilled | Self::NodeFrozen | Self::DelayJump => None,
+            Self::None | Self::NodeKilled | Self::NodeFrozen | Self::NodePaused | Self::DelayJump => None,
             Self::BriefPause | Self::BriefPartition | Self::NodeIsolated | Self::LocalLinkCut => None,
             Self::LinkCut | Self::LinkCutOneWay | Self::LinkFlapping | Self::Firewall | Self::Congestion => None,
             Self::RegionKilled | Self::RegionFrozen | Self::RegionPartitioned => Some(seconds(5)),
-            Self::RegionReturns | Self::SecondDeath | Self::ShorterLease => Some(seconds(5)),
+            Self::RegionReturns | Self::SecondDeath | Self::ShorterLease | Self::ShortOutage => Some(seconds(5)),
             Self::CannotReceive => Some(seconds(8)),
             Self::NoQuorum | Self::StalledDisks | Self::SlowDisks => Some(seconds(15)),
             Self::Flapping => Some(seconds(60)),
@@ -93,12 +97,17 @@ impl Fault {
         matches!(self, Self::NoQuorum | Self::StalledDisks | Self::SlowDisks | Self::CannotReceive | Self::Flapping)
     }
 
+    /// Whether the region loses its links to the others, and goes on running.
+    pub fn is_partition(self) -> bool {
+        matches!(self, Self::BriefPartition | Self::ShortOutage | Self::RegionPartitioned | Self::Flapping)
+    }
+
     pub fn is_of_one_link(self) -> bool {
         matches!(self, Self::LinkCut | Self::LinkCutOneWay | Self::LinkFlapping)
     }
 
     pub fn is_of_one_node(self) -> bool {
-        matches!(self, Self::NodeKilled | Self::NodeFrozen | Self::NodeIsolated | Self::LocalLinkCut)
+        matches!(self, Self::NodeKilled | Self::NodeFrozen | Self::NodePaused | Self::NodeIsolated | Self::LocalLinkCut)
     }
 }
 
@@ -131,6 +140,8 @@ pub struct Scenario {
     pub shards: u32,
     pub lease: Duration,
     pub is_rehoming: bool,
+    /// Whether the cluster began with one region, whose operator configured the namespace then.
+    pub has_grown: bool,
     /// Whether a script fails the victim over, as an operator would.
     pub has_planned_failover: bool,
     pub fault: Fault,
@@ -175,6 +186,7 @@ impl Scenario {
             far_region: None,
             lease: DEFAULT_LEASE,
             is_rehoming: false,
+            has_grown: false,
             has_planned_failover: false,
             second_fault_at: None,
             victim: Node { region: rng.random_range(0..REGIONS.len()), machine: rng.random_range(0..NODES_PER_REGION) },
@@ -185,13 +197,16 @@ impl Scenario {
     /// Draws what scripted runs do not expect.
     pub fn with_variations(self, rng: &mut StdRng) -> Self {
         // The timelines of these assume the default.
-        let is_lease_fixed = matches!(self.fault, Fault::Flapping | Fault::SecondDeath | Fault::ShorterLease);
+        let is_lease_fixed =
+            matches!(self.fault, Fault::Flapping | Fault::SecondDeath | Fault::ShorterLease | Fault::ShortOutage);
         let second_fault_at = self.fault_at - seconds(3) + Duration::from_millis(rng.random_range(0..12_000));
         Self {
             lease: if rng.random_ratio(1, 4) && !is_lease_fixed { LONG_LEASE } else { DEFAULT_LEASE },
             is_rehoming: rng.random_ratio(1, 3),
             second_fault_at: rng.random_ratio(1, 5).then_some(second_fault_at),
             far_region: rng.random_ratio(1, 3).then(|| rng.random_range(0..REGIONS.len())),
+            // Nobody chooses its consistency, so it has to get the default.
+            has_grown: rng.random_ratio(1, 3) && self.consistency == Consistency::Strong,
             ..self
         }
     }
@@ -225,6 +240,8 @@ impl Scenario {
             Fault::NodeIsolated | Fault::LocalLinkCut => (&[(0, 20)], 25),
             Fault::DelayJump | Fault::LinkCut | Fault::LinkCutOneWay => (&[(0, 20)], 25),
             Fault::BriefPause | Fault::BriefPartition => (&[(0, 2)], 15),
+            Fault::NodePaused => (&[(0, 4)], 15),
+            Fault::ShortOutage => (&[(0, 5)], 20),
             Fault::Firewall => (&[(0, 1)], 15),
             Fault::Congestion => (&[(0, 8)], 15),
             Fault::Flapping | Fault::LinkFlapping => (&[(0, 70)], 70),
@@ -272,6 +289,7 @@ impl fmt::Display for Scenario {
             "{fault} of {victim} at {fault_at:.2?}; {consistency:?}, ack {ack}, {delay:?}, leader {control_leader}"
         )?;
         write!(f, ", lease {:?}{}", self.lease, if self.is_rehoming { ", rehoming" } else { "" })?;
+        f.write_str(if self.has_grown { ", grown from one region" } else { "" })?;
         self.far_region.map_or(Ok(()), |far| write!(f, ", {} is far", REGIONS[far]))?;
         self.second_fault_at.map_or(Ok(()), |at| write!(f, "; {} killed at {at:.2?}", self.second_victim()))
     }

@@ -3,7 +3,7 @@
 use super::{create, number};
 use crate::availability::{
     Run,
-    connection::Connection,
+    connection::{Connection, Failure},
     finding::Symptom,
     request::{Home, Operation},
     scenario::REGIONS,
@@ -55,6 +55,7 @@ async fn lock_client(run: &Arc<Run>, region: usize, Locks { held, first_used }: 
 
 #[derive(Default)]
 struct Calls {
+    /// Without those that were refused.
     sent: i64,
     counts: BTreeSet<i64>,
 }
@@ -71,8 +72,12 @@ async fn limited_client(run: &Arc<Run>, region: usize, home: usize, calls: &Mute
     while run.pause(if region == home { 50..200 } else { 500..2_000 }).await {
         calls.lock().sent += 1;
         let words = ["EVAL", LIMITER, "1", "limit"].map(str::to_owned).into();
-        let Some(count) = connection.send_words(Operation::Script, Home::In(home), words).await.map(number) else {
-            continue;
+        let count = match connection.send_words(Operation::Script, Home::In(home), words).await {
+            Ok(reply) => number(reply),
+            Err(failure) => {
+                calls.lock().sent -= i64::from(!matches!(failure, Failure::InDoubt));
+                continue;
+            }
         };
         let may_repeat = (home == run.scenario.victim.region || run.scenario.is_rehoming)
             && run.scenario.may_have_lost_writes(run.now());

@@ -1,7 +1,9 @@
-//! What applications do. Every run has sessions and logouts; each other pattern is in half of the runs.
+//! What applications do. Every run has sessions, logouts and the data of `applications`; each other pattern is in half of the runs.
 
+mod account;
+pub mod applications;
 mod contention;
-mod logouts;
+pub mod logouts;
 mod ordering;
 mod sessions;
 
@@ -27,6 +29,8 @@ pub async fn run(run: &Arc<Run>) {
     ];
     patterns.retain(|_| run.random(0..2) == 0);
     patterns.push(ordering::monotonic_reads(run.clone()).boxed());
+    patterns.push(applications::at_home(run.clone()).boxed());
+    patterns.push(applications::indexes(run.clone()).boxed());
     for region in 0..REGIONS.len() {
         patterns.push(sessions::shared_connection(run.clone(), region).boxed());
         patterns.push(sessions::own_connections(run.clone(), region).boxed());

@@ -5,7 +5,7 @@ use crate::{
     asking,
     availability::{
         Run,
-        connection::{Connection, check},
+        connection::{Connection, Failure, check},
         finding::Symptom,
         request::{Home, Operation, Request},
         scenario::{Node, seconds},
@@ -46,14 +46,16 @@ async fn next_turn(run: &Run, pause_ms_max: usize) -> bool {
 /// Reads, extends and saves one session, and must always find its last save.
 async fn user(run: &Arc<Run>, connection: &Connection, home: usize, key: String) {
     create(run, home, &key).await;
-    let (mut saves, mut acknowledged, mut in_doubt) = (0, 0, Vec::new());
+    let (mut saves, mut acknowledged, mut in_doubt, mut refused) = (0, 0, Vec::new(), Vec::new());
     while next_turn(run, 1_000).await {
         match run.random(0..4) {
             0 => {
                 saves += 1;
-                match connection.send(Operation::Write, Home::In(home), &format!("SET {key} {saves} EX 3600")).await {
-                    Some(_) => acknowledged = saves,
-                    None => in_doubt.push(saves),
+                match connection.attempt(Operation::Write, Home::In(home), &format!("SET {key} {saves} EX 3600")).await
+                {
+                    Ok(_) => acknowledged = saves,
+                    Err(Failure::InDoubt) => in_doubt.push(saves),
+                    Err(Failure::Refused(_) | Failure::NotSent) => refused.push(saves),
                 }
             }
             1 => drop(connection.send(Operation::Write, Home::In(home), &format!("EXPIRE {key} 3600")).await),
@@ -63,7 +65,9 @@ async fn user(run: &Arc<Run>, connection: &Connection, home: usize, key: String)
                 let may_be_older =
                     homes.contains(&run.scenario.victim.region) && run.scenario.may_have_lost_writes(run.now());
                 let is_right = |read| read == acknowledged || in_doubt.contains(&read) || may_be_older && read >= 0;
-                if !read.is_none_or(is_right) {
+                if read.is_some_and(|read| refused.contains(&read)) {
+                    run.report(Symptom::WrongData, format!("{key} is {read:?}, although that save was refused"));
+                } else if !read.is_none_or(is_right) {
                     run.report(Symptom::LostWrite, format!("{key} is {read:?} after save {acknowledged}"));
                 }
             }

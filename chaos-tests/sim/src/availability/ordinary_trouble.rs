@@ -1,0 +1,32 @@
+//! The workloads of applications, each with the fault that is hardest on it. Random runs draw these pairs only now and then.
+
+use super::{
+    scenario::{Fault, Scenario},
+    scripted::play_script,
+    workload::{applications, logouts},
+};
+
+#[tokio::test(start_paused = true)]
+async fn a_paused_node_refuses_no_later_write_and_tears_no_transfer() {
+    play_script(Fault::NodePaused, |_| {}, async |run| applications::at_home(run.clone()).await).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_short_outage_loses_no_save_that_checks_a_lock() {
+    play_script(Fault::ShortOutage, |_| {}, async |run| applications::at_home(run.clone()).await).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn emptying_an_index_erases_no_member_that_the_successor_has_confirmed() {
+    let configure = |scenario: &mut Scenario| scenario.is_ack_geo = true;
+    play_script(Fault::ShortOutage, configure, async |run| applications::indexes(run.clone()).await).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn logouts_survive_a_failover_in_a_cluster_that_began_with_one_region() {
+    let configure = |scenario: &mut Scenario| (scenario.has_grown, scenario.heals) = (true, false);
+    play_script(Fault::RegionPartitioned, configure, async |run| {
+        logouts::at_home(run.clone(), run.scenario.victim.region).await;
+    })
+    .await;
+}
