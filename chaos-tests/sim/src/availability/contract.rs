@@ -85,10 +85,13 @@ pub fn judge<'a>(scenario: &Scenario, request: &'a Request, changes: LastChanges
     let loses_node = scenario.fault.is_of_one_node() || scenario.second_fault_at.is_some();
     let election = if loses_node && follows(request, changes.leader) { ELECTION } else { Duration::ZERO };
     // A failback fails no request, so one that waits for it holds up those behind it.
-    let meets_failback = outage.is_some_and(|outage| meets_failback(request, &outage, changes));
+    let meets_failback = outage.as_ref().is_some_and(|outage| meets_failback(request, outage, changes));
     let failback = if meets_failback { FAILBACK_WAIT } else { Duration::ZERO };
     let in_line = round_trip * (4 + REHOMING * u32::from(scenario.is_rehoming));
-    let is_blocked = request.first_in_line - request.sent > failback.max(BLOCKED_MAX + election + in_line);
+    // So does a write that waits for a backlog: its region is not silent.
+    let backlog = outage.filter(|_| scenario.fault == Fault::Congestion && scenario.is_ack_geo);
+    let backlog = backlog.map_or(Duration::ZERO, |outage| outage.end.saturating_sub(request.sent));
+    let is_blocked = request.first_in_line - request.sent > failback.max(backlog).max(BLOCKED_MAX + election + in_line);
     (is_blocked && request.is_multiplexed && exposure == Exposure::Unrelated).then_some(Symptom::BlockedConnection)
 }
 
