@@ -8,7 +8,8 @@ use super::{
 
 #[tokio::test(start_paused = true)]
 async fn a_paused_node_refuses_no_later_write_and_tears_no_transfer() {
-    play_script(Fault::NodePaused, |_| {}, async |run| applications::at_home(run.clone()).await).await;
+    let configure = |scenario: &mut Scenario| scenario.has_exact_clocks = true;
+    play_script(Fault::NodePaused, configure, async |run| applications::at_home(run.clone()).await).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -24,7 +25,8 @@ async fn emptying_an_index_erases_no_member_that_the_successor_has_confirmed() {
 
 #[tokio::test(start_paused = true)]
 async fn logouts_survive_a_failover_in_a_cluster_that_began_with_one_region() {
-    let configure = |scenario: &mut Scenario| (scenario.has_grown, scenario.heals) = (true, false);
+    let configure =
+        |scenario: &mut Scenario| (scenario.has_grown, scenario.is_rehoming, scenario.heals) = (true, true, false);
     play_script(Fault::RegionPartitioned, configure, async |run| {
         logouts::at_home(run.clone(), run.scenario.victim.region).await;
     })

@@ -142,6 +142,8 @@ pub struct Scenario {
     pub is_rehoming: bool,
     /// Whether the cluster began with one region, whose operator configured the namespace then.
     pub has_grown: bool,
+    /// Whether all clocks agree. Otherwise they are up to a second apart.
+    pub has_exact_clocks: bool,
     /// Whether a script fails the victim over, as an operator would.
     pub has_planned_failover: bool,
     pub fault: Fault,
@@ -187,6 +189,7 @@ impl Scenario {
             lease: DEFAULT_LEASE,
             is_rehoming: false,
             has_grown: false,
+            has_exact_clocks: false,
             has_planned_failover: false,
             second_fault_at: None,
             victim: Node { region: rng.random_range(0..REGIONS.len()), machine: rng.random_range(0..NODES_PER_REGION) },
@@ -200,15 +203,18 @@ impl Scenario {
         let is_lease_fixed =
             matches!(self.fault, Fault::Flapping | Fault::SecondDeath | Fault::ShorterLease | Fault::ShortOutage);
         let second_fault_at = self.fault_at - seconds(3) + Duration::from_millis(rng.random_range(0..12_000));
-        Self {
+        let drawn = Self {
             lease: if rng.random_ratio(1, 4) && !is_lease_fixed { LONG_LEASE } else { DEFAULT_LEASE },
             is_rehoming: rng.random_ratio(1, 3),
             second_fault_at: rng.random_ratio(1, 5).then_some(second_fault_at),
             far_region: rng.random_ratio(1, 3).then(|| rng.random_range(0..REGIONS.len())),
             // Nobody chooses its consistency, so it has to get the default.
             has_grown: rng.random_ratio(1, 3) && self.consistency == Consistency::Strong,
+            has_exact_clocks: rng.random(),
             ..self
-        }
+        };
+        // Rehoming is a default too.
+        Self { is_rehoming: drawn.is_rehoming || drawn.has_grown, ..drawn }
     }
 
     /// How soon the victim's region has to be failed over; `None` if it must not be.
@@ -274,6 +280,11 @@ impl Scenario {
         !self.is_ack_geo && self.fault.failover_within().is_some() && time >= self.fault_at
     }
 
+    /// Whether an error may be the known fault "Refused cache refill" of `docs/guarantees.md`.
+    pub fn may_refuse_refill(&self, error: &str, time: Duration) -> bool {
+        !self.has_exact_clocks && self.outage_before(time).is_some() && error.contains("was destroyed")
+    }
+
     /// A region that the fault leaves alone, or the other end of a cut link.
     pub fn healthy_region(&self) -> usize {
         (self.victim.region + 1) % REGIONS.len()
@@ -290,6 +301,7 @@ impl fmt::Display for Scenario {
         )?;
         write!(f, ", lease {:?}{}", self.lease, if self.is_rehoming { ", rehoming" } else { "" })?;
         f.write_str(if self.has_grown { ", grown from one region" } else { "" })?;
+        f.write_str(if self.has_exact_clocks { ", exact clocks" } else { "" })?;
         self.far_region.map_or(Ok(()), |far| write!(f, ", {} is far", REGIONS[far]))?;
         self.second_fault_at.map_or(Ok(()), |at| write!(f, "; {} killed at {at:.2?}", self.second_victim()))
     }

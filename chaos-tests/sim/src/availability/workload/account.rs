@@ -52,6 +52,7 @@ impl Account {
         let result = join_all(attempts).await.pop().unwrap_or(Err(Failure::InDoubt));
         if let Err(Failure::Refused(error)) = &result
             && !OUTAGE_CODES.iter().any(|code| error.starts_with(code))
+            && !(commands.starts_with("SET cache") && self.run.scenario.may_refuse_refill(error, self.run.now()))
         {
             self.run.report(Symptom::NeedlessRefusal, format!("{commands}: {error}"));
         }
@@ -97,8 +98,9 @@ impl Account {
 
     /// Reads the data and judges it. Returns whether the read has succeeded.
     pub async fn check(&mut self) -> bool {
-        // A key that was deleted may have lost its tombstone.
-        let operation = if self.expected.contains(&String::new()) { Operation::Lookup } else { Operation::Read };
+        // A key that was deleted may have lost its tombstone, and a read of several keys can take a round trip more too.
+        let operation =
+            if self.expected == [""] || self.expected.len() > 1 { Operation::Lookup } else { Operation::Read };
         let Ok(found) = self.send(operation, &self.read).await else { return false };
         if found != self.expected && Some(&found) != self.in_doubt.as_ref() {
             if self.is_durable() {
