@@ -41,8 +41,8 @@ fn call(part: &str) -> Option<Vec<&str>> {
     let is_program = |at: &usize| {
         let is_named = words[*at] == "sojourn" || words[*at].ends_with("/sojourn");
         let acts = || words.get(at + 1).is_some_and(|next| command().find_subcommand(next).is_some());
-        // After other words it may be a service, a user or a directory as well.
-        is_named && (*at == 0 || acts())
+        // After other words it may be a service, a user or a directory as well, and before `=` a variable.
+        is_named && (*at == 0 && words.get(1) != Some(&"=") || acts())
     };
     let at = (0..words.len()).find(is_program)?;
     Some(words[at..].to_vec())
