@@ -146,12 +146,13 @@ fn tags_of_rights_are_pinned() {
         &[44, 3, 0],
         &[45, 172, 2, 9],
         &[50],
-        &[43, 5, 3, 172, 2, 1, 0, 0, 0, 0],
+        &[43, 5, 3, 172, 2, 1, 0, 0, 0, 0, 0],
     ];
     assert_eq!(encoded, expected);
     assert_eq!(encode_in(10, &Op::Release { to: HOME, leaves_area: false }), Ok(vec![44, 3]));
     assert_eq!(encode_in(11, &rights()[7]), Ok(vec![43, 5, 3, 172, 2, 1, 0]));
     assert_eq!(encode_in(13, &rights()[7]), Ok(vec![43, 5, 3, 172, 2, 1, 0, 0]));
+    assert_eq!(encode_in(14, &rights()[7]), Ok(vec![43, 5, 3, 172, 2, 1, 0, 0, 0, 0]));
     let pending = PendingMove { home: HOME, epoch: 7, version: Version::default() };
     assert_eq!(encode(&Op::AnnounceMove { pending }), [66, 3, 7, 0, 0, 0]);
     assert_eq!(encode(&Op::CommitMove { pending }), [67, 3, 7, 0, 0, 0]);
