@@ -6,6 +6,8 @@ import pytest
 from flask import current_app, session
 from flask_site import browser, cookie_of, make_app, run, sojourn
 
+from sojourn_session import UnavailableError
+
 
 @pytest.fixture
 def name():
@@ -129,6 +131,21 @@ def test_when_time_is_up_the_page_fails_and_the_cookie_stays(proxy, name, caplog
     response = browser(make_app(f"{proxy.url}?socket_timeout=0.1", SOJOURN_TIMEOUT=0.3), cookie).get("/visit")
     assert (response.status_code, response.headers.get("Set-Cookie")) == (500, None)
     assert "UnavailableError" in caplog.text and "AttributeError" not in caplog.text
+
+
+@pytest.mark.parametrize("action", ["logout", "regenerate"])
+def test_a_failed_save_is_not_repeated_for_the_error_page(proxy, name, action, monkeypatch):
+    app, failures = make_app(proxy.url), []
+    client = logged_in(app, name)
+
+    def view():
+        app.session_interface.regenerate(session) if action == "regenerate" else session.clear()
+        monkeypatch.setattr(app.session_interface.store.backend.cluster, "timeout", 0.2)
+        monkeypatch.setattr("sojourn_session.cluster.UnavailableError", lambda text: failures.append(text) or UnavailableError(text))
+        proxy.is_frozen = True
+
+    response = run(client, view)
+    assert (response.status_code, response.headers.get("Set-Cookie"), len(failures)) == (500, None, 1)
 
 
 def test_the_check_command(node):

@@ -257,7 +257,8 @@ def test_later_pages_can_tell_why_a_session_ended(user, reason):
     assert revoke(user) == 1
     for visitor, cause in (late, "renamed"), (browser, "revoked"):
         assert end_reason(visitor) == reason(cause)
-        assert end_reason(visitor) == (None if reason(cause) == "unknown" else cause)
+        # The cookie of a renamed session stays in any case.
+        assert end_reason(visitor) == (None if (cause, reason(cause)) == ("revoked", "unknown") else reason(cause))
     unknown = Browser("unknown-session")
     assert (end_reason(unknown), unknown.session_id) == ("unknown", "")
 

@@ -1,6 +1,6 @@
 """What sessions need from a store. `server` implements it with Sojourn's commands, and `memory` for applications' tests."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Literal, Protocol
@@ -74,9 +74,17 @@ class Backend(Protocol):
 
     def touch(self, key: str, seconds: int) -> bool: ...
 
-    def rename(self, key: str, new_key: str) -> bool: ...
+    def rename(self, key: str, new_key: str, seconds: int) -> bool:
+        """First records `new_key` as a successor of `key`, for `seconds`."""
 
-    def delete(self, key: str) -> None: ...
+    def successors(self, key: str) -> list[str]:
+        """The keys that renames of this one have aimed at. They are credentials."""
+
+    def has_trace(self, key: str) -> bool:
+        """Whether the key exists or has successors."""
+
+    def delete(self, key: str) -> bool:
+        """True only if this call has ended a session."""
 
     def discard(self, key: str) -> None:
         """Deletes an emptied key, which nobody has to wait for."""
@@ -90,3 +98,9 @@ class Backend(Protocol):
     def log_out_others(self, user: str, current_key: str) -> int: ...
 
     def revoke(self, user: str) -> int: ...
+
+    def finds_user(self, user: str, value: bytes) -> bool:
+        """Whether the store reads this made-up user from a value."""
+
+    def scan(self, prefix: str, suffix: str) -> Iterator[dict[str, bytes]]:
+        """Pages of the values whose keys begin and end like this."""

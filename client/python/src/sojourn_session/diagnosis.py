@@ -80,7 +80,7 @@ def _probe(node: Node, store: Store, framework: str, has_default_format: bool) -
         if not has_default_format or _ask(node, ("SOJOURN.SESSIONS", user)):
             return None
     except (NodeError, RefusedError) as error:
-        if "cannot find its sessions' users" not in str(error):
+        if not (isinstance(error, RefusedError) and error.is_without_users):
             return None
     message = "The namespace cannot read the user of a session that another backend has saved, so revocations miss such sessions."
     return Problem("W004", message, f"Run `sojourn namespace set NAME --framework {framework} --user-path {store.user_field}`.")

@@ -25,6 +25,11 @@ class RefusedError(SojournError):
         """Whether the command needs a later server, a finalized upgrade or a finished migration."""
         return str(self).startswith(("ERR unknown command", "ERR this request needs"))
 
+    @property
+    def is_without_users(self) -> bool:
+        """Whether the namespace cannot read users, and the server has found no session that states one."""
+        return "cannot find its sessions' users" in str(self)
+
 
 class EndedError(SojournError):
     """The session has ended or got another id since it was loaded. The framework adapters handle this."""

@@ -1,6 +1,7 @@
 """The Flask extension. It reads Flask-Session's settings, and shares its cookies, keys and values."""
 
 import secrets
+from contextlib import suppress
 from typing import Any
 
 import click
@@ -12,14 +13,17 @@ from flask_session.base import MsgSpecSerializer, ServerSideSession
 from flask_session.defaults import Defaults
 from itsdangerous import BadSignature, Signer
 
+from . import users
 from .backend import Device, EndReason
 from .cluster import DEFAULT_TIMEOUT_S, logger
 from .codec import Codec
 from .diagnosis import diagnose
-from .errors import EndedError
-from .store import Baseline, Store, browser_labels, connect
+from .errors import EndedError, SojournError
+from .store import INTERIM_SUFFIX, Baseline, Store, browser_labels, connect
 
 __all__ = ["Sojourn"]
+
+_REFRESH = "SESSION_REFRESH_EACH_REQUEST"
 
 
 class Sojourn:
@@ -33,6 +37,11 @@ class Sojourn:
         app.session_interface = SojournSessionInterface(app)
         app.extensions["sojourn"] = self
         app.cli.add_command(_commands)
+        with suppress(ImportError):
+            import flask_login
+
+            flask_login.user_logged_in.connect(_note_login, app)
+            flask_login.user_logged_out.connect(_note_logout, app)
 
     def devices(self) -> list[Device]:
         """The sessions of this request's user, newest first."""
@@ -44,16 +53,21 @@ class Sojourn:
 
     def log_out_others(self) -> int:
         """Ends the sessions of this request's user in all regions, except this one."""
-        return _store().backend.log_out_others(_current_user(), _current_key())
+        return users.log_out_others(_store(), _current_user(), _current_key())
 
     def password_changed(self) -> None:
         """Ends the user's other sessions, and gives this one a new id, in case its cookie was stolen too."""
         self.log_out_others()
         _interface().regenerate(_session())
 
-    def revoke(self, user_id: str | int) -> int:
-        """Ends all sessions of a user in all regions. Needs only an application context."""
-        return _store().backend.revoke(str(user_id))
+    def revoke(self, user: object) -> int:
+        """Ends all sessions of a Flask-Login user, or of the user with this id, in all regions. Needs only an application context."""
+        get_id = getattr(user, getattr(getattr(current_app, "login_manager", None), "id_attribute", "get_id"), None)
+        name = users.user_name(get_id() if get_id else user)
+        count = users.revoke(_store(), name)
+        if has_request_context() and _store().user_of(session := _session()) == name:
+            session.was_revoked, session.has_logged_in = True, False
+        return count
 
     def end_reason(self) -> EndReason | None:
         """Why the session of this request's cookie is missing. None if there is no cookie, or the session exists."""
@@ -67,6 +81,19 @@ class SojournSession(ServerSideSession):
     baseline: Baseline | None = None
     #: The id in the request's cookie, if it has no session.
     missing_id: str | None = None
+    #: What this request has done. The final fields do not show it, as after a logout and a login of the same user.
+    has_logged_in = has_logged_out = was_cleared = was_revoked = False
+    has_failed = False
+
+    def __setitem__(self, key: str, value: Any) -> None:
+        super().__setitem__(key, value)
+        # For applications without Flask-Login.
+        if self.was_revoked and key == _store().user_field:
+            self.has_logged_in = True
+
+    def clear(self) -> None:
+        super().clear()
+        self.was_cleared = True
 
 
 class SojournSessionInterface(SessionInterface):
@@ -86,16 +113,21 @@ class SojournSessionInterface(SessionInterface):
             new_id=lambda: secrets.token_urlsafe(id_bytes),
             lifetime=lambda _fields: int(app.permanent_session_lifetime.total_seconds()),
             user_field=app.config.get("SOJOURN_USER_FIELD", "_user_id"),
+            is_only_backend=app.config.get("SOJOURN_ONLY_BACKEND", False),
         )
 
     def open_session(self, app: Flask, request: Request) -> SojournSession:
         session_id = self._id_in_cookie(app, request)
-        if session_id and (loaded := self.store.load(session_id)):
-            session = SojournSession(loaded.fields, sid=session_id)
+        loaded = self.store.load(session_id) if session_id else None
+        missing_id = None if loaded else session_id
+        if missing_id and (interim_id := self._id_in_cookie(app, request, INTERIM_SUFFIX)):
+            loaded = self.store.load(interim_id)
+        if loaded:
+            session = SojournSession(loaded.fields, sid=loaded.baseline.id)
             session.baseline = loaded.baseline
         else:
             session = SojournSession(sid=self.store.new_id(), permanent=self.permanent)
-            session.missing_id = session_id
+        session.missing_id = missing_id
         return session
 
     def regenerate(self, session: SojournSession) -> None:
@@ -109,42 +141,79 @@ class SojournSessionInterface(SessionInterface):
             return
         if session.accessed:
             response.vary.add("Cookie")
-        if not session:
-            if session.modified:
-                self._delete(app, session, response)
-        elif session.modified or app.config["SESSION_REFRESH_EACH_REQUEST"]:
-            self._save(app, session, response)
-
-    def _save(self, app: Flask, session: SojournSession, response: Response) -> None:
-        store, baseline, fields = self.store, session.baseline, dict(session)
-        labels = browser_labels(request.headers.get("User-Agent", "") if has_request_context() else "")
+        # After a failure, Flask calls this again for the error page.
+        if session.has_failed or not (session.modified or session.has_logged_out or (session and app.config[_REFRESH])):
+            return
         try:
-            if baseline is None:
-                saved = store.create(fields, labels, session.sid)
-            elif session.sid != baseline.id:
-                saved = store.change_id(baseline, fields, labels, session.sid)
-            elif store.user_of(fields) != store.user_of(store.fields_of(baseline)):
-                saved = store.change_id(baseline, fields, labels)
-            else:
-                saved = store.save(baseline, fields, labels)
+            self._save(app, session, response)
         except EndedError:
             # The cookie is left alone: another response may have replaced it.
             logger.info("not saving a session that has ended during its request")
-            return
-        session.baseline, session.sid = saved, saved.id
-        if self.should_set_cookie(app, session) or baseline is None or baseline.id != saved.id:
-            value = self._signer(app).sign(saved.id).decode() if self.use_signer else saved.id
-            response.set_cookie(self.get_cookie_name(app), value, expires=self.get_expiration_time(app, session), **self._attributes(app))
+        except SojournError:
+            session.has_failed = True
+            raise
+
+    def _save(self, app: Flask, session: SojournSession, response: Response) -> None:
+        old_id = session.baseline.id if session.baseline else None
+        is_logout = self._is_logout(session)
+        if is_logout:
+            for session_id in filter(None, (old_id, session.missing_id)):
+                self.store.delete(session_id)
+            session.baseline, session.sid = None, self.store.new_id()
+        # A session that has only lost its last field is saved, since another request may have added one.
+        if session or session.baseline:
+            session.baseline = self._write(session)
+            session.sid = session.baseline.id
+            if (session and self.should_set_cookie(app, session)) or session.sid != old_id:
+                self._set_cookie(app, session, response, is_logout=is_logout)
+        elif is_logout:
+            response.delete_cookie(self.get_cookie_name(app), **self._attributes(app))
+            self._delete_interim_cookie(app, response)
             response.vary.add("Cookie")
 
-    def _delete(self, app: Flask, session: SojournSession, response: Response) -> None:
-        if session.baseline:
-            self.store.delete(session.baseline.id)
-        response.delete_cookie(self.get_cookie_name(app), **self._attributes(app))
+    def _is_logout(self, session: SojournSession) -> bool:
+        old_user = self.store.user_of(self.store.fields_of(session.baseline)) if session.baseline else ""
+        user = self.store.user_of(session)
+        if old_user not in ("", user) or (session.was_cleared and not session):
+            return True
+        # A cleared session that gets its user back without a login may be a copy, which must not outlive a logout elsewhere.
+        return session.has_logged_out and (session.has_logged_in or not user) and bool(old_user or session.missing_id)
+
+    def _write(self, session: SojournSession) -> Baseline:
+        store, baseline, fields = self.store, session.baseline, dict(session)
+        labels = browser_labels(request.headers.get("User-Agent", "") if has_request_context() else "")
+        if baseline is None:
+            return store.create(fields, labels, session.sid)
+        user = store.user_of(fields)
+        is_new_login = session.has_logged_in or (user and session.was_cleared) or user != store.user_of(store.fields_of(baseline))
+        if session.sid == baseline.id and not is_new_login:
+            return store.save(baseline, fields, labels)
+        try:
+            return store.change_id(baseline, fields, labels, None if session.sid == baseline.id else session.sid)
+        except EndedError:
+            if not session.has_logged_in:
+                raise
+        # A login after the end, as after revoking the user, starts a new session.
+        store.delete(baseline.id)
+        return store.create(fields, labels)
+
+    def _set_cookie(self, app: Flask, session: SojournSession, response: Response, *, is_logout: bool) -> None:
+        name = self.get_cookie_name(app)
+        if session.missing_id and not (is_logout or self.store.user_of(session)) and self.store.may_be_replaced(session.missing_id):
+            name += INTERIM_SUFFIX
+        else:
+            self._delete_interim_cookie(app, response)
+        value = self._signer(app).sign(session.sid).decode() if self.use_signer else session.sid
+        response.set_cookie(name, value, expires=self.get_expiration_time(app, session), **self._attributes(app))
         response.vary.add("Cookie")
 
-    def _id_in_cookie(self, app: Flask, request: Request) -> str | None:
-        cookie = request.cookies.get(self.get_cookie_name(app))
+    def _delete_interim_cookie(self, app: Flask, response: Response) -> None:
+        name = self.get_cookie_name(app) + INTERIM_SUFFIX
+        if has_request_context() and name in request.cookies:
+            response.delete_cookie(name, **self._attributes(app))
+
+    def _id_in_cookie(self, app: Flask, request: Request, suffix: str = "") -> str | None:
+        cookie = request.cookies.get(self.get_cookie_name(app) + suffix)
         try:
             return self._signer(app).unsign(cookie).decode() if cookie and self.use_signer else cookie
         except BadSignature:
@@ -177,6 +246,15 @@ def _check() -> None:
     if problems:
         raise click.exceptions.Exit(1)
     click.echo("No problems found.")
+
+
+def _note_login(_app: Flask, **_: Any) -> None:
+    _session().has_logged_in = True
+
+
+def _note_logout(_app: Flask, **_: Any) -> None:
+    session = _session()
+    session.has_logged_in, session.has_logged_out = False, True
 
 
 def _interface() -> SojournSessionInterface:

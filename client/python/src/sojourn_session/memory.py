@@ -3,7 +3,7 @@
 import hashlib
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from datetime import datetime, timezone
 
@@ -34,6 +34,8 @@ class MemoryBackend:
         self._lock = threading.RLock()
         self._sessions: dict[str, _Session] = {}
         self._ended: dict[str, EndReason] = {}
+        #: By the old key: each new key, and when it is forgotten.
+        self._successors: dict[str, dict[str, float]] = {}
 
     def get(self, key: str) -> bytes | None:
         with self._lock:
@@ -68,19 +70,28 @@ class MemoryBackend:
                 session.deadline = time.time() + seconds
             return session is not None
 
-    def rename(self, key: str, new_key: str) -> bool:
+    def rename(self, key: str, new_key: str, seconds: int) -> bool:
         with self._lock:
+            self._successors[key] = dict.fromkeys([*self.successors(key), new_key], time.time() + seconds)
             if session := self._live(key):
                 self._end([key], "renamed")
                 self._sessions[new_key] = session
             return session is not None
 
-    def delete(self, key: str) -> None:
+    def successors(self, key: str) -> list[str]:
         with self._lock:
-            if self._live(key):
-                self._end([key], "deleted")
+            return [new_key for new_key, deadline in self._successors.get(key, {}).items() if deadline > time.time()]
 
-    discard = delete
+    def has_trace(self, key: str) -> bool:
+        with self._lock:
+            return bool(self._live(key) or self.successors(key))
+
+    def delete(self, key: str) -> bool:
+        with self._lock:
+            return self._end([key] if self._live(key) else [], "deleted") > 0
+
+    def discard(self, key: str) -> None:
+        self.delete(key)
 
     def end_reason(self, key: str) -> EndReason:
         with self._lock:
@@ -105,6 +116,14 @@ class MemoryBackend:
     def revoke(self, user: str) -> int:
         with self._lock:
             return self._end(list(self._of_user(user)), "revoked")
+
+    def finds_user(self, user: str, value: bytes) -> bool:
+        return False
+
+    def scan(self, prefix: str, suffix: str) -> Iterator[dict[str, bytes]]:
+        with self._lock:
+            keys = [key for key in list(self._sessions) if key.startswith(prefix) and key.endswith(suffix) and self._live(key)]
+            return iter([{key: self._sessions[key].value for key in keys}])
 
     def _live(self, key: str) -> _Session | None:
         if key in self._sessions and self._sessions[key].deadline <= time.time():

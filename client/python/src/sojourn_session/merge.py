@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 
 from .codec import Fields
+from .equality import is_same
 
 _ABSENT = object()
 
@@ -23,16 +24,12 @@ def merge(base: Fields, ours: Fields, theirs: Fields, *, is_delayed: bool) -> Me
     merged, conflicts = dict(theirs), []
     for name in {**base, **ours}:
         old, our, their = (fields.get(name, _ABSENT) for fields in (base, ours, theirs))
-        if _is_same(old, our) or _is_same(our, their):
+        if is_same(old, our) or is_same(our, their):
             continue
         if our is _ABSENT:
             del merged[name]
-        elif is_delayed and not _is_same(old, their):
+        elif is_delayed and not is_same(old, their):
             conflicts.append(name)
         else:
             merged[name] = our
     return Merged(merged, conflicts)
-
-
-def _is_same(left: object, right: object) -> bool:
-    return type(left) is type(right) and (left == right) is True

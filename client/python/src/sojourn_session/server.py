@@ -1,8 +1,9 @@
 """The backend for Sojourn nodes. Each command is harmless however late or often an attempt arrives."""
 
 import hashlib
+import re
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import wait
 from contextlib import suppress
 from datetime import datetime, timezone
@@ -27,6 +28,9 @@ end
 if ARGV[3] == '' then redis.call('SET', key, ARGV[2], 'KEEPTTL') else redis.call('SET', key, ARGV[2], 'EX', ARGV[3]) end
 return 1"""
 
+_ADD_SUCCESSOR = "redis.call('SADD', KEYS[1], ARGV[1]) return redis.call('EXPIRE', KEYS[1], ARGV[2])"
+
+_SCAN_COUNT = 1000
 _FIRST_POLL_S = 0.01
 _POLL_MAX_S = 0.5
 
@@ -83,7 +87,9 @@ class ServerBackend:
     def touch(self, key: str, seconds: int) -> bool:
         return bool(self.cluster.send("EXPIRE", key, seconds))
 
-    def rename(self, key: str, new_key: str) -> bool:
+    def rename(self, key: str, new_key: str, seconds: int) -> bool:
+        # A set, because concurrent requests each choose their own id.
+        self.cluster.send("EVAL", _ADD_SUCCESSOR, 1, _successors_key(key), new_key, seconds)
         attempts = _Attempts(lambda _doubts: ("RENAME", key, new_key))
         try:
             self.cluster.run(attempts)
@@ -106,8 +112,14 @@ class ServerBackend:
                 raise UnavailableError("a change of the session's id was interrupted, and neither id exists; run `sojourn doctor`")
             time.sleep(_POLL_MAX_S)
 
-    def delete(self, key: str) -> None:
-        self.cluster.send("DEL", key)
+    def successors(self, key: str) -> list[str]:
+        return [member.decode() for member in self.cluster.send("SMEMBERS", _successors_key(key))]
+
+    def has_trace(self, key: str) -> bool:
+        return bool(self.cluster.send("EXISTS", key, _successors_key(key)))
+
+    def delete(self, key: str) -> bool:
+        return bool(self.cluster.send("DEL", key))
 
     def discard(self, key: str) -> None:
         # If this fails, the key expires.
@@ -135,6 +147,25 @@ class ServerBackend:
     def revoke(self, user: str) -> int:
         return int(self.cluster.send("SOJOURN.REVOKE", user))
 
+    def finds_user(self, user: str, value: bytes) -> bool:
+        # Redis clients cannot read a namespace's settings.
+        try:
+            self.cluster.send("SET", user, value, "EX", 60)
+            return bool(self.cluster.send("SOJOURN.SESSIONS", user))
+        except RefusedError:
+            return False
+        finally:
+            # In an empty namespace, an unreadable value would make the server refuse revocations.
+            self.delete(user)
+
+    def scan(self, prefix: str, suffix: str) -> Iterator[dict[str, bytes]]:
+        pattern = "*".join(re.sub(r"[][*?\\]", r"\\\g<0>", text) for text in (prefix, suffix))
+        cursor = None
+        while cursor != b"0":
+            cursor, keys = self.cluster.send("SCAN", cursor or 0, "MATCH", pattern, "COUNT", _SCAN_COUNT)
+            values = self.cluster.send("MGET", *keys) if keys else []
+            yield {key.decode(errors="replace"): value for key, value in zip(keys, values, strict=True) if value}
+
 
 class _Attempts:
     """A command for `Cluster.run` that remembers how many attempts before the last one are in doubt."""
@@ -146,6 +177,11 @@ class _Attempts:
     def __call__(self, doubts: int) -> Command:
         self.doubts = doubts
         return self._command(doubts)
+
+
+def _successors_key(key: str) -> str:
+    """Outside the sessions' prefix, so that no cookie names it."""
+    return f"sojourn:successors:{hashlib.sha256(key.encode()).hexdigest()}"
 
 
 def _device(entry: dict[str, Any]) -> Device:

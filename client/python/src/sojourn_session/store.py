@@ -24,6 +24,8 @@ WRITE_IDS_KEPT = 8
 KEY_BYTES_MAX = 512
 #: At four bytes each, as many as the server accepts in a label.
 LABEL_CHARACTERS_MAX = 128
+#: Names the cookie that holds a visitor's session while the session cookie must be left alone: see `Store.may_be_replaced`.
+INTERIM_SUFFIX = "-interim"
 
 
 def connect(nodes: str | Sequence[str], timeout: float) -> Backend:
@@ -58,6 +60,8 @@ class Store:
     #: A session's idle timeout, in seconds.
     lifetime: Callable[[Fields], int]
     user_field: str
+    #: Whether the application promises that no other backend makes sessions.
+    is_only_backend: bool = False
 
     def load(self, session_id: str) -> Loaded | None:
         key = self.key_of(session_id)
@@ -77,6 +81,18 @@ class Store:
             return self.backend.end_reason(self.key_of(session_id))
         except SojournError:
             return "unknown"
+
+    def may_be_replaced(self, missing_id: str) -> bool:
+        """Whether another response may have given the browser a newer id. Then only a login or a logout may change its cookie."""
+        key = self.key_of(missing_id)
+        if len(key.encode()) > KEY_BYTES_MAX:
+            return False
+        try:
+            reason = self.backend.end_reason(key)
+            # This node may lack the tombstone, and 0.6.0 tells no reasons.
+            return self.backend.has_trace(key) if reason == "unknown" else reason != "expired"
+        except SojournError:
+            return True
 
     def fields_of(self, baseline: Baseline) -> Fields:
         return self.codec.decode(baseline.value).fields
@@ -109,7 +125,13 @@ class Store:
         """Writes the fields that have changed and renews the session. Raises `EndedError` if it is gone."""
         seconds = self.lifetime(fields)
         if seconds <= 0 or self.codec.dumps(fields) != self.codec.dumps(self.fields_of(baseline)):
-            return self._write(baseline, fields, labels)
+            try:
+                return self._write(baseline, fields, labels)
+            except EndedError:
+                # Removing or replacing the user is a logout.
+                if self.user_of(self.fields_of(baseline)) not in ("", self.user_of(fields)):
+                    self.delete(baseline.id)
+                raise
         if not self.backend.touch(self.key_of(baseline.id), seconds):
             raise _ended()
         return baseline
@@ -126,15 +148,24 @@ class Store:
             return self.create(fields, labels, unused_id)
         new_id = unused_id or self.new_id()
         # Before the rename, so that a failure leaves the browser with a valid id.
-        baseline = self.save(baseline, fields, labels)
-        if not self.backend.rename(self.key_of(baseline.id), self.key_of(new_id)):
+        is_stated = self.codec.decode(baseline.value).stated_user == old_user
+        baseline = (self.save if is_stated else self._write)(baseline, fields, labels)
+        # A logout needs the successor for as long as the old id would have lived.
+        if not self.backend.rename(self.key_of(baseline.id), self.key_of(new_id), max(self.lifetime(fields), 1)):
             raise _ended()
         return replace(baseline, id=new_id)
 
     def delete(self, session_id: str) -> None:
         key = self.key_of(session_id)
         if len(key.encode()) <= KEY_BYTES_MAX:
-            self.backend.delete(key)
+            self.end(key)
+
+    def end(self, key: str) -> None:
+        """Ends a session under whichever key it has by now. Of a delete and a rename of one key, only one succeeds."""
+        keys = [key]
+        while keys:
+            if not self.backend.delete(key := keys.pop()):
+                keys += self.backend.successors(key)
 
     def _retire(self, old: Baseline, new_id: str) -> None:
         """Ends a visitor's old id by emptying it, which needs no other region. Concurrent saves of it move to the new id."""
@@ -155,7 +186,7 @@ class Store:
         is_delayed = has_landed = False
         while True:
             if self.lifetime(wanted) <= 0:
-                self.backend.delete(key)
+                self.end(key)
                 return baseline
             written = Contents(wanted, (_new_write_id(), *current.write_ids)[:WRITE_IDS_KEPT], self.user_of(wanted))
             swap, result = self._swap(key, expected, current, written, labels)
@@ -173,7 +204,9 @@ class Store:
             elif not baseline.value:
                 raise _ended()
             else:
-                merged = merge(seen.fields, fields, found.fields, is_delayed=is_delayed)
+                # A serializer may change types, as JSON does with tuples, so all three sides pass through it.
+                ours = self.codec.decode(self.codec.dumps(fields)).fields
+                merged = merge(seen.fields, ours, found.fields, is_delayed=is_delayed)
                 wanted, conflicts = merged.fields, merged.conflicts
             expected, current = result.found, found
         if conflicts:

@@ -47,6 +47,7 @@ def configured_store() -> Store:
         new_id=lambda: get_random_string(32, VALID_KEY_CHARS),
         lifetime=lambda _fields: settings.SESSION_COOKIE_AGE,
         user_field=getattr(settings, "SOJOURN_USER_FIELD", SESSION_KEY),
+        is_only_backend=getattr(settings, "SOJOURN_ONLY_BACKEND", False),
     )
 
 

@@ -1,8 +1,11 @@
 """Lists and ends a user's sessions."""
 
+from uuid import UUID
+
 from django.db.models import Model
 from django.http import HttpRequest
 
+from .. import users
 from ..backend import Device
 from .conf import configured_store
 
@@ -19,12 +22,13 @@ def log_out_device(request: HttpRequest, handle: str) -> bool:
 
 def log_out_others(request: HttpRequest) -> int:
     """Ends the sessions of the request's user in all regions, except this one."""
-    return configured_store().backend.log_out_others(_user(request), _key(request))
+    return users.log_out_others(configured_store(), _user(request), _key(request))
 
 
-def revoke(user: Model | str | int) -> int:
+def revoke(user: Model | str | int | UUID) -> int:
     """Ends all sessions of a user, or of the user with this primary key, in all regions."""
-    return configured_store().backend.revoke(user._meta.pk.value_to_string(user) if isinstance(user, Model) else str(user))
+    user_id = user._meta.pk.value_to_string(user) if isinstance(user, Model) and user.pk is not None else user
+    return users.revoke(configured_store(), users.user_name(user_id))
 
 
 def _user(request: HttpRequest) -> str:

@@ -1,6 +1,9 @@
 """The session backend. Its async methods run in the request's thread for synchronous code, like those of Django's Redis cache."""
 
+import sys
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from typing import Any
 
@@ -22,6 +25,8 @@ from .conf import configured_store
 
 
 class SessionStore(SessionBase):
+    #: The id in the request's interim cookie. It counts if the session cookie's id has no session.
+    interim_id: str | None = None
     _session_key: str | None
     _baseline: Baseline | None = None
     #: The id in the request's cookie, if it has no session.
@@ -31,6 +36,7 @@ class SessionStore(SessionBase):
     #: Whether `cycle_key` has found the session gone.
     _is_superseded = False
     _is_modified = False
+    _is_logged_out = False
     _failure: UnavailableError | None = None
     _failure_until = 0.0
 
@@ -67,20 +73,34 @@ class SessionStore(SessionBase):
             return False
         return not self._missing_id or self.modified or settings.SESSION_SAVE_EVERY_REQUEST or self.end_reason == "unknown"
 
+    def must_keep_cookie(self) -> bool:
+        """Whether this request has neither logged in nor out, and its browser may have a newer id by now."""
+        if not self._missing_id or self._is_logged_out or self._store.user_of(self._fields()):
+            return False
+        return self._store.may_be_replaced(self._missing_id)
+
     def load(self) -> Fields:
-        # The error page and its report use the session too, and must not wait all over again.
+        with self._waiting_once():
+            loaded = self._store.load(self.session_key) if self.session_key else None
+            if loaded is None and self.session_key:
+                loaded = self._store.load(self.interim_id) if self.interim_id else None
+                self._missing_id = self.session_key
+        if loaded is None:
+            self._session_key, self._baseline = None, None
+            return {}
+        self._session_key, self._baseline = loaded.baseline.id, loaded.baseline
+        return loaded.fields
+
+    @contextmanager
+    def _waiting_once(self) -> Iterator[None]:
+        """The error page and its report use the session too, and must not wait all over again."""
         if self._failure and time.monotonic() < self._failure_until:
             raise self._failure
         try:
-            loaded = self._store.load(self.session_key) if self.session_key else None
+            yield
         except UnavailableError as error:
             self._failure, self._failure_until = error, time.monotonic() + self._store.backend.timeout
             raise
-        if loaded is None:
-            self._missing_id, self._session_key, self._baseline = self.session_key, None, None
-            return {}
-        self._baseline = loaded.baseline
-        return loaded.fields
 
     def exists(self, session_key: str | None) -> bool:
         return bool(session_key and self._store.load(session_key))
@@ -127,11 +147,23 @@ class SessionStore(SessionBase):
             self._store.delete(session_id)
 
     def flush(self) -> None:
-        super().flush()
-        self._baseline, self._is_superseded = None, False
+        self._flush(is_logout=not _is_called_by_get_user())
 
     async def aflush(self) -> None:
-        await sync_to_async(self.flush)()
+        await sync_to_async(self._flush)(is_logout=not _is_called_by_get_user())
+
+    def _flush(self, *, is_logout: bool) -> None:
+        """`get_user` flushes a session whose hash is outdated. If a password change has renamed it, it is valid under its new id."""
+        with self._waiting_once():
+            if is_logout:
+                for session_id in {self.session_key, self._missing_id, self.interim_id}:
+                    if session_id:
+                        self.delete(session_id)
+                self._is_logged_out = True
+            elif self.session_key and not self._store.backend.delete(self._store.key_of(self.session_key)):
+                self._missing_id = self.session_key
+        self.clear()
+        self._session_key, self._baseline, self._is_superseded = None, None, False
 
     def cycle_key(self) -> None:
         fields = self._fields()
@@ -139,7 +171,8 @@ class SessionStore(SessionBase):
         if baseline is None:
             return self.create()
         try:
-            self._adopt(self._store.change_id(baseline, fields, self._login_labels or {}))
+            with self._waiting_once():
+                self._adopt(self._store.change_id(baseline, fields, self._login_labels or {}))
         except EndedError:
             self._is_superseded = True
         self.modified = True
@@ -171,6 +204,12 @@ def _note_login(request: HttpRequest | None = None, **_: Any) -> None:
     session = getattr(request, "session", None)
     if request is not None and isinstance(session, SessionStore):
         session._login_labels = browser_labels(request.META.get("HTTP_USER_AGENT", ""))
+
+
+def _is_called_by_get_user() -> bool:
+    """Django tells a backend in no other way why it flushes. Any other caller counts as a logout, which is the safe side."""
+    caller = sys._getframe(2)
+    return caller.f_globals.get("__name__") == auth.__name__ and caller.f_code.co_name in ("get_user", "aget_user")
 
 
 def _is_password_change(before: Fields, after: Fields) -> bool:
