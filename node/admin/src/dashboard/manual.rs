@@ -43,6 +43,7 @@ pub const PAGES: [(&str, &str); 40] = pages![
     "namespaces.md",
     "operations.md",
     "overload.md",
+    "redis.md",
     "regions.md",
     "residency.md",
     "security.md",
