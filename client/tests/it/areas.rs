@@ -44,7 +44,7 @@ async fn sessions_that_stay_are_used_from_another_area() {
     let refused = in_na.get(&id).await;
     assert!(matches!(&refused, Err(Error::Refused { text, .. }) if text.contains("eu")), "{refused:?}");
     let refused = na.redis(0, &["GET merged"]).concat();
-    assert!(refused.starts_with("-ERR ") && refused.contains("eu"), "{refused}");
+    assert!(refused.starts_with("-READFAILED ") && refused.contains("eu"), "{refused}");
 }
 
 /// Changes the default namespace, and waits until both regions keep to that.
