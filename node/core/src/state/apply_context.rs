@@ -239,6 +239,7 @@ impl ApplyContext<'_> {
         let (incarnation, idle_deadline, owner) = match ending {
             Ending::Expired => (old.incarnation, old.idle_deadline, None),
             Ending::Emptied => (old.incarnation, Record::EMPTIED, None),
+            Ending::Deleted if old.is_emptied() => (destroyed, self.stamp, None),
             Ending::Deleted => (destroyed, old.idle_deadline, None),
             Ending::RenamedTo(to) => (destroyed, Record::RENAMED, self.link_to(&old, to)),
         };
@@ -261,7 +262,8 @@ impl ApplyContext<'_> {
 
     /// Ends the live session `old`, whose last field is removed. For a user's session that is a logout.
     pub fn end_emptied(&mut self, key: &Key, old: &Record, event: Event) {
-        let is_write = self.state.edition >= Edition::Format15 && user_of(old.owner.as_deref()).is_none();
+        let may_conflict = self.state.edition >= Edition::Format15 && !self.state.is_alone();
+        let is_write = may_conflict && user_of(old.owner.as_deref()).is_none();
         self.leave_tombstone(key, if is_write { Ending::Emptied } else { Ending::Deleted }, |ban| ban);
         self.report_as(event);
     }

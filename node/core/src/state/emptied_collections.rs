@@ -9,6 +9,14 @@ use crate::{Incarnation, Key, Kind, Life, Record, logins::user_of, reconciliatio
 use std::{cmp::Ordering, sync::Arc};
 
 impl ApplyContext<'_> {
+    /// Handles a delete that finds no live session. If the key was only emptied, it is deleted now, which wins over any write.
+    pub(super) fn delete_missing(&mut self, key: &Key) {
+        if self.state.edition >= Edition::Format15 && self.state.records.get(key).is_some_and(|it| it.is_emptied()) {
+            self.end(key, false);
+        }
+        self.ban_expired(key);
+    }
+
     /// The collection here that a merge with `mine` would replace, although nobody is known to have deleted it.
     pub(super) fn collection_replaced_by(
         &self,

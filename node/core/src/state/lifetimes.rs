@@ -42,7 +42,7 @@ impl ApplyContext<'_> {
                 if lived {
                     self.end(key, false);
                 } else {
-                    self.ban_expired(key);
+                    self.delete_missing(key);
                 }
                 Ok(Outcome::Count(i64::from(lived)))
             }
@@ -86,7 +86,7 @@ impl ApplyContext<'_> {
     fn set_expiry(&mut self, key: &Key, expiry: Expiry, condition: ExpireCondition) -> Outcome {
         let Some(record) = self.live(key) else {
             if (Op::SetExpiry { expiry, condition }).logs_out(self.stamp) {
-                self.ban_expired(key);
+                self.delete_missing(key);
             }
             return Outcome::Count(0);
         };

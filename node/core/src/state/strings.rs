@@ -51,7 +51,7 @@ impl ApplyContext<'_> {
             }
             Op::GetDelete => {
                 let Some(record) = self.live_kind(key, Kind::String)? else {
-                    self.ban_expired(key);
+                    self.delete_missing(key);
                     return Ok(Outcome::Nothing);
                 };
                 self.end(key, false);

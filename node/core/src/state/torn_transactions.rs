@@ -3,7 +3,7 @@
 //! That also keeps out the first attempt of a request that was retried here, since the retry has written one of its keys. Deletes are
 //! the exception, because a logout always wins.
 
-use super::{Transaction, apply_context::ApplyContext};
+use super::{Edition, Transaction, apply_context::ApplyContext};
 use crate::{
     Body, Fields, Key, Life, Record, Stamp,
     policy::TOMBSTONE_MS_MIN,
@@ -27,7 +27,12 @@ impl ApplyContext<'_> {
         let conflicts = |orphan: &&Orphaned| {
             let has_ended = orphan.mine.life != Life::Live && !orphan.mine.is_expiry();
             // Both sides have taken the same value away, or this one has logged out what the other has renamed.
-            loses(orphan) || has_ended && written_here(&orphan.key).is_some_and(|it| it.was_deleted_after(0))
+            let has_ended_twice = has_ended && written_here(&orphan.key).is_some_and(|it| it.was_deleted_after(0));
+            // A collection that was created here has this region's own epoch, which may be an earlier one.
+            let is_superseded = self.state.edition >= Edition::Format15
+                && orphan.mine.is_emptied()
+                && self.state.records.get(&orphan.key).is_some_and(|it| it.incarnation > orphan.mine.incarnation);
+            loses(orphan) || has_ended_twice || is_superseded
         };
         let conflicting = std::collections::BTreeSet::from_iter(orphans.iter().filter(conflicts).map(|it| &it.key));
         transactions.iter().filter(|transaction| !is_inherited(transaction)).any(|transaction| {

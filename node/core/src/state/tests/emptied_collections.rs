@@ -100,6 +100,12 @@ fn an_unacknowledged_refill_loses_too() {
 fn an_explicit_delete_still_wins() {
     assert_eq!(of_set(GEO, &[Op::Destroy], add("new")), "");
     assert_eq!(of_set(GEO, &[remove("old"), add("refill"), Op::Destroy], add("new")), "");
+    let expire_now = Op::SetExpiry { expiry: Expiry::At { ms: 0 }, condition: ExpireCondition::Always };
+    for delete in [Op::Destroy, expire_now] {
+        let steps = vec![(key("{a}s"), remove("old")), (key("{a}s"), delete.clone())];
+        assert_eq!(of_set(LOCAL, &[Op::Exec { watched: Vec::new(), steps }], add("new")), "");
+        assert_eq!(of_set(GEO, &[remove("old"), delete], add("new")), "", "also if it finds the set empty");
+    }
     assert_eq!(of_set(LOCAL, &[Op::Destroy, add("refill")], add("new")), "refill");
     assert_eq!(of_set(LOCAL, &[Op::Destroy, add("refill"), remove("refill")], add("new")), "");
 }
@@ -122,4 +128,12 @@ fn a_move_of_the_last_member_is_applied_whole_or_not_at_all() {
         let regions = heal(Edition::Format15, GEO, add("old"), &transfer, &[(written, add("new"))]);
         assert_eq!(["{a}s", "{a}t"].map(|id| members(&regions, id)), kept, "{written}");
     }
+}
+
+#[test]
+fn so_is_one_from_a_collection_that_both_sides_have_created() {
+    let steps = vec![(key("{a}s"), remove("job")), (key("{a}t"), add("job"))];
+    let in_na = [add("job"), Op::Exec { watched: Vec::new(), steps }];
+    let regions = heal(Edition::Format15, GEO, Op::Destroy, &in_na, &[("{a}s", add("new"))]);
+    assert_eq!(["{a}s", "{a}t"].map(|id| members(&regions, id)), ["new", "other"]);
 }
