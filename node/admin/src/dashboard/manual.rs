@@ -8,7 +8,7 @@ macro_rules! pages {
 }
 
 /// The URL path and the text of each page.
-pub const PAGES: [(&str, &str); 40] = pages![
+pub const PAGES: [(&str, &str); 41] = pages![
     "runbooks/README.md",
     "runbooks/areas.md",
     "runbooks/certificates.md",
