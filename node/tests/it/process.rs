@@ -78,5 +78,9 @@ async fn a_transaction_reads_no_more_than_a_reply_may_have() {
     let reply = client.reply().await;
     let parts = wire::parts(&reply);
     assert_eq!(parts[67], b"$1\r\nv\r\n");
-    assert!(parts[68].starts_with(b"-ERR the commands of this transaction read more"), "{}", wire::shown(parts[68]));
+    assert!(
+        parts[68].starts_with(b"-READFAILED the commands of this transaction read more"),
+        "{}",
+        wire::shown(parts[68])
+    );
 }
