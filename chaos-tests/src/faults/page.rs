@@ -81,7 +81,11 @@ impl Visit<'_> {
         let seen = self.read_others(connection).await?;
         for request in self.app.writes(self.key, item, &seen) {
             if request.is_on_other_connection {
-                let mut other = self.balancer.connect_to(connection.host).await?;
+                let mut other = match self.balancer.connect_to(connection.host).await {
+                    Ok(other) => other,
+                    // The node is stopping, so a load balancer sends new connections to another one.
+                    Err(_) => self.balancer.connect(connection.host.region).await?,
+                };
                 self.send(&mut other, request).await?;
                 self.balancer.release(other);
             } else {
