@@ -51,6 +51,8 @@ impl fmt::Display for Check {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Errors {
     None,
+    /// Saves of travellers that move a key between regions. Moves wait for a backlog and can fail, as `docs/guarantees.md` says.
+    Moves,
     /// Logins, and pages that create another key after they have read their session.
     NewKeys,
     /// Logins, and saves of any key. Reads of sessions and logouts may not.
@@ -98,6 +100,7 @@ impl Contract {
         is_safety_only: false,
     };
     pub const UNNOTICED: Self = Self { wait_s_max: SLOW_S, ..Self::WAIT };
+    pub const BACKLOG: Self = Self { errors: Errors::Moves, ..Self::WAIT };
     pub const NODE_LOSS: Self = Self { wait_s_max: 3.0, ..Self::WAIT };
     pub const NODE_ISOLATION: Self = Self { readiness: Readiness::EndsWithin(3.0), ..Self::NODE_LOSS };
     pub const WAIT_OR_FAIL_OVER: Self = Self { may_fail_over: true, ..Self::WAIT };

@@ -67,7 +67,7 @@ const WAN_DOWN: &[Fault] = &[Impair(Links::Wan, Cut)];
 pub const CONTRACT: &[Row] = &[
     row("nothing", 2, &[Nothing], Contract::UNNOTICED, "nothing"),
     row("packet-loss", 10, &[Impair(Links::Wan, Loss(0.01))], Contract::WAIT, "all links drop 1 % of packets"),
-    row("slow-link", 15, &[Impair(Links::Wan, Mbit(10)), Bulk(15)], Contract::WAIT, "links of 10 Mbit/s get a backlog of 15 MB"),
+    row("slow-link", 15, &[Impair(Links::Wan, Mbit(10)), Bulk(15)], Contract::BACKLOG, "links of 10 Mbit/s get a backlog of 15 MB"),
     row("large-packets", 14, &[Impair(Links::Pair, Mtu(1200)), Bulk(1)], Contract::WAIT, "a link drops packets above 1200 bytes"),
     with_locks(row("cut-5s-locks", 5, &[Impair(Links::Region, Cut), Bulk(4)], Contract::WAIT_OR_FAIL_OVER, "a region is cut off for 5 s with 4 MB to reconcile, and all saves check a lock")),
     row("slow-dns", 8, &[SlowDns, Drop(Links::Region, Reset)], Contract::WAIT, "DNS takes 1.2 s while a region reconnects"),

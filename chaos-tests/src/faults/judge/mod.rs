@@ -7,6 +7,7 @@ mod tests;
 mod timeline;
 
 use super::{
+    apps::App,
     contract::{Check, Contract, Errors, FAILOVER_S_MAX, LOGIN_S_MAX, Readiness},
     history::{Action, Habit, History, Load, Page, Read, Session, Write},
     topology::REGIONS,
@@ -182,6 +183,10 @@ impl Rules<'_> {
         let is_saving = matches!(page.action, Action::Save(_));
         let may_fail = match self.contract.errors {
             Errors::None => false,
+            Errors::Moves => {
+                let moves_keys = session.app.recreates_keys() || matches!(session.app, App::Locked(..));
+                session.habit == Habit::Travels && moves_keys && is_saving && page.read != Read::Failed
+            }
             Errors::NewKeys => {
                 page.action == Action::Login || session.app.recreates_keys() && is_saving && page.read != Read::Failed
             }
