@@ -155,6 +155,9 @@ impl Hands {
             ControlCommand::Fence { cause, .. } | ControlCommand::FailOver { cause, .. } => {
                 *self.fences.entry(name(cause)).or_default() += 1
             }
+            ControlCommand::ForceFailOver { .. } => {
+                *self.fences.entry(name(Cause::Operator { force: true })).or_default() += 1
+            }
             ControlCommand::Handover { home, epoch, step: Step::Settled { by, orphans } } => {
                 // Said again by the next who coordinates, it changes nothing.
                 if let Some(region) = before.regions.get(&home).filter(|region| by != home || region.orphans.is_none())
