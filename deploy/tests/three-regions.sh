@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Follows docs/deploy.md: types what it has administrators type, on machines with a systemd, names and addresses of their own, until
-# there are three regions and one of them has another node than at first. In between it follows docs/security.md. While Express is in use,
+# Follows docs/operate/deploy.md: types what it has administrators type, on machines with a systemd, names and addresses of their own, until
+# there are three regions and one of them has another node than at first. In between it follows docs/operate/security.md. While Express is in use,
 # every certificate, key, password and secret is replaced, a region grows, and every node is restarted: nobody notices.
 . "$(dirname "$0")/machines.sh"
 in_namespaces 1800
@@ -17,7 +17,7 @@ typed() {
         /^```$/ { printed = 0 }
         printed { print }
         here && $0 ~ opening { printed = 1 }
-    ' "$source_directory/docs/$page.md" | grep . || fail "docs/$page.md has no such block under '$1'"
+    ' "$source_directory/docs/operate/$page.md" | grep . || fail "docs/operate/$page.md has no such block under '$1'"
 }
 
 without_symbols

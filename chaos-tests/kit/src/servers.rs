@@ -188,5 +188,5 @@ pub fn unprivileged(name: &str, directory: &Path) -> anyhow::Result<Launch> {
 }
 
 fn installed(name: &str) -> anyhow::Result<PathBuf> {
-    tool(name).with_context(|| format!("{name} is not installed; docs/testing.md says what tests need"))
+    tool(name).with_context(|| format!("{name} is not installed; docs/internals/testing.md says what tests need"))
 }

@@ -12,7 +12,7 @@ use std::{
 };
 
 const REMEDY: &str = "To run them, install their servers with `sudo .ci/install`, build the released programs with
-`chaos-tests/build-released.sh target/released`, and set SOJOURN_RELEASED=target/released. See docs/testing.md.";
+`chaos-tests/build-released.sh target/released`, and set SOJOURN_RELEASED=target/released. See docs/internals/testing.md.";
 
 const IGNORED: &str = "Tests shown as ignored are long or need more programs: `sudo .ci/full tests` runs them.";
 

@@ -32,23 +32,23 @@ exemptions! {
     FORGOTTEN_WRITE: 15, "guarantees.md#what-a-failover-can-undo", "writes lost with a forgotten region";
     FORGOTTEN_LOGOUT: 5, "guarantees.md#what-a-failover-can-undo", "destroys lost with a forgotten region";
     SPLIT_BRAIN: 10, "guarantees.md#split-brain", "reads during a split brain";
-    UNREACHABLE_REGION: 40, "regions.md#unknown-ids", "reads of ids in unreachable regions";
-    SILENT_CREATOR: 10, "consistency.md#exceptions", "reads of ids that a silent region created";
-    UNLOGGED_MISS: 50, "residency.md#losing-a-region", "writes that found no session while a region was unreachable";
+    UNREACHABLE_REGION: 40, "operate/regions.md#unknown-ids", "reads of ids in unreachable regions";
+    SILENT_CREATOR: 10, "reference/consistency.md#exceptions", "reads of ids that a silent region created";
+    UNLOGGED_MISS: 50, "operate/residency.md#losing-a-region", "writes that found no session while a region was unreachable";
     CONTESTED_TOKEN: 10, "guarantees.md#consistency", "tokens of ids that several regions created";
-    MISSED_MOVE: 1, "ownership.md#moving-a-session", "moves that a returned region missed";
+    MISSED_MOVE: 1, "internals/ownership.md#moving-a-session", "moves that a returned region missed";
     RACE_BETWEEN_AREAS: 25, "guarantees.md#one-id-in-two-areas", "losers of a race between areas without a conflict log entry";
     CONFLICT_LOG_VALUE: 25, "guarantees.md#consistency", "values in the conflict log";
-    EARLY_VALUE: 10, "residency.md#what-data-leaves-the-area", "values sent before their session existed";
+    EARLY_VALUE: 10, "operate/residency.md#what-data-leaves-the-area", "values sent before their session existed";
     RACE_FAILOVER: 25, "guarantees.md#what-a-failover-can-undo", "racing keys with writes that a failover left behind";
-    RACE_SILENT_CREATOR: 10, "consistency.md#exceptions", "racing keys that a silent region created";
+    RACE_SILENT_CREATOR: 10, "reference/consistency.md#exceptions", "racing keys that a silent region created";
     RACE_SPLIT_BRAIN: 10, "guarantees.md#split-brain", "racing keys during a split brain";
-    RACE_UNREACHABLE_AREA: 25, "residency.md#losing-a-region", "racing keys of an unreachable area";
-    MIGRATED_WRITE: 25, "migration.md#several-regions", "migrated writes that a failover left behind";
-    MIGRATED_LOGOUT: 10, "migration.md#several-regions", "logouts of migrated sessions that a failover left behind";
-    MIGRATED_UNREACHABLE: 10, "regions.md#unknown-ids", "migrated sessions of unreachable regions";
+    RACE_UNREACHABLE_AREA: 25, "operate/residency.md#losing-a-region", "racing keys of an unreachable area";
+    MIGRATED_WRITE: 25, "operate/migration.md#several-regions", "migrated writes that a failover left behind";
+    MIGRATED_LOGOUT: 10, "operate/migration.md#several-regions", "logouts of migrated sessions that a failover left behind";
+    MIGRATED_UNREACHABLE: 10, "operate/regions.md#unknown-ids", "migrated sessions of unreachable regions";
     MIGRATED_SPLIT_BRAIN: 10, "guarantees.md#split-brain", "migrated sessions during a split brain";
-    ABANDONED_SEARCH: 5, "testing.md#the-simulation", "linearizability searches that were abandoned";
+    ABANDONED_SEARCH: 5, "internals/testing.md#the-simulation", "linearizability searches that were abandoned";
 }
 
 /// A run with more uses of one exemption than this is a heavy user of it. Their share has a cap of its own.

@@ -68,7 +68,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Starts the first region alone and uses it. Then adds the others as `docs/regions.md` says, and makes failover automatic.
+    /// Starts the first region alone and uses it. Then adds the others as `docs/operate/regions.md` says, and makes failover automatic.
     pub async fn grow(&mut self) -> anyhow::Result<()> {
         let (operator, first) = (Operator(self.network.clone()), Vec::from_iter(self.network.hosts_of(0)));
         self.is_single_region = true;

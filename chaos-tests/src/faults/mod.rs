@@ -1,4 +1,4 @@
-//! The drills, `chaos-tests faults`: what users notice of faults, on real nodes and real TCP. See `docs/drills.md`.
+//! The drills, `chaos-tests faults`: what users notice of faults, on real nodes and real TCP. See `docs/internals/drills.md`.
 //!
 //! `rows` pairs each `fault` with its `contract`. The `stage` runs it while `users` load each `page` of their `apps`, and records a `history`.
 //! The `judge` counts the harm in it, and the `report` fails the run unless `expected_failures` names every violation.

@@ -1,4 +1,4 @@
-// Each feature of docs/users.md in each framework, on three regions, before and after one of them is lost.
+// Each feature of docs/reference/users.md in each framework, on three regions, before and after one of them is lost.
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";

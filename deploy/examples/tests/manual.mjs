@@ -1,22 +1,22 @@
-// Reads the setups from docs/using.md, so that the tests run what users copy.
+// Reads the setups from docs/frameworks/README.md, so that the tests run what users copy.
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 
-const PAGE = readFileSync("using.md", "utf8");
+const PAGE = readFileSync("README.md", "utf8");
 
 /** The text under a heading, up to the next heading. */
 export class Section {
   constructor(heading) {
     this.heading = heading;
     this.text = PAGE.split(/^#{2,} /m).find((section) => section.startsWith(`${heading}\n`));
-    assert.ok(this.text, `docs/using.md has no section "${heading}"`);
+    assert.ok(this.text, `docs/frameworks/README.md has no section "${heading}"`);
   }
 
   /** The first group of each match. There must be a match. */
   find(pattern) {
     const found = [...this.text.matchAll(pattern)].map((match) => match[1]);
-    assert.ok(found.length > 0, `section "${this.heading}" of docs/using.md has nothing like ${pattern}`);
+    assert.ok(found.length > 0, `section "${this.heading}" of docs/frameworks/README.md has nothing like ${pattern}`);
     return found;
   }
 

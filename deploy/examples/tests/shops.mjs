@@ -1,4 +1,4 @@
-// One small shop in each framework, with the session settings of docs/using.md. Each page answers with JSON:
+// One small shop in each framework, with the session settings of docs/frameworks/README.md. Each page answers with JSON:
 //
 //   /login/USER     logs in
 //   /               { user, cart, orders }

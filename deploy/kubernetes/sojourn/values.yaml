@@ -54,7 +54,7 @@ backup:
   # How many backups of each area are kept. Those of another cluster, such as an earlier installation, are never deleted.
   keep: 7
   deadlineSeconds: 21600
-  # A Secret with the job's environment: an admin's token, and the AWS_* variables of docs/backup.md.
+  # A Secret with the job's environment: an admin's token, and the AWS_* variables of docs/operate/backup.md.
   #   kubectl create secret generic sojourn-backup --from-literal=SOJOURN_TOKEN=... --from-literal=AWS_ACCESS_KEY_ID=... \
   #       --from-literal=AWS_SECRET_ACCESS_KEY=... --from-literal=AWS_REGION=...
   secret: ""

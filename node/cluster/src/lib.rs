@@ -1,4 +1,4 @@
-//! A node of a multi-region cluster. Each module imports only those listed before it; `docs/architecture.md` has the map.
+//! A node of a multi-region cluster. Each module imports only those listed before it; `docs/internals/architecture.md` has the map.
 //!
 //! - Foundations: [`controller`], [`backend`], [`geo`], [`drafting`], [`api`], [`health`], [`rpc`].
 //! - A node's state and its request path: [`shards`], [`routing`], [`host`], [`metadata`], [`status`], [`pipeline`].

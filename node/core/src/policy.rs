@@ -82,7 +82,7 @@ pub enum LogoutAck {
     Local,
 }
 
-/// How a namespace behaves across regions: see `docs/consistency.md`.
+/// How a namespace behaves across regions: see `docs/reference/consistency.md`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Consistency {
     /// Each key is linearizable across all regions: see [`crate::key_leases`].

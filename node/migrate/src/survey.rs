@@ -21,7 +21,7 @@ const QUICK: Duration = Duration::from_millis(200);
 /// How many ids are looked for in the other old stores of a namespace.
 const SAMPLE_MAX: usize = 200;
 
-/// How many sessions are copied in a second, about what three nodes on two cores do: see `docs/performance.md`.
+/// How many sessions are copied in a second, about what three nodes on two cores do: see `docs/reference/performance.md`.
 const COPIED_PER_S: u64 = 10_000;
 
 /// Also the largest value that Redis clients can send at once.

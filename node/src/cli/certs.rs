@@ -217,7 +217,7 @@ fn renew((within_ms, all): (u64, bool), place: &OutputDirectory) -> anyhow::Resu
         match (certificate.is_authority, ends_soon || all && !certificate.is_authority) {
             (true, true) if name == "authority" && certificate.name == AUTHORITY_NAME => renew_authority(&file, place)?,
             (true, true) => tell(&format!(
-                "{} is near or past its expiry (days left: {}). `docs/security.md` describes how to replace the CA \
+                "{} is near or past its expiry (days left: {}). `docs/operate/security.md` describes how to replace the CA \
                  without downtime",
                 file.display(),
                 days_left(&certificate)

@@ -38,7 +38,7 @@ Examples:
 /// Migrate an application's sessions from another store to Sojourn, or back, while users stay logged in.
 ///
 /// You point the application at Sojourn once, in phase 1. Each later phase takes one command and can be rolled back.
-/// docs/migration.md describes the five phases.
+/// docs/operate/migration.md describes the five phases.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct MigrateArgs {

@@ -1,4 +1,4 @@
-//! The CLI reference, `docs/cli.md`, is generated from the commands themselves.
+//! The CLI reference, `docs/reference/cli.md`, is generated from the commands themselves.
 //!
 //! It is built from their definitions rather than from rendered help, so it is the same in every terminal and
 //! environment.
@@ -157,12 +157,16 @@ fn anchor(heading: &str) -> String {
 
 #[test]
 fn the_manual_has_all_commands() {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/cli.md");
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/cli.md");
     let wanted = page();
     if env::var_os("RECORD").is_some() {
         return fs::write(&file, wanted).expect("written");
     }
     let found = fs::read_to_string(&file).unwrap_or_default();
     let missing: Vec<&str> = wanted.lines().filter(|line| !found.contains(*line)).take(20).collect();
-    assert!(found == wanted, "docs/cli.md is out of date:\n{}\n\nto write it: {REGENERATE}", missing.join("\n"));
+    assert!(
+        found == wanted,
+        "docs/reference/cli.md is out of date:\n{}\n\nto write it: {REGENERATE}",
+        missing.join("\n")
+    );
 }

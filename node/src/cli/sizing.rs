@@ -16,7 +16,7 @@ Examples:
 
 /// Estimate the nodes, memory, disk and network bandwidth that a cluster needs.
 ///
-/// The estimate is computed offline, from measurements on one type of machine. docs/sizing.md describes the method and
+/// The estimate is computed offline, from measurements on one type of machine. docs/operate/sizing.md describes the method and
 /// its limits.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -211,7 +211,7 @@ mod tests {
 
     #[test]
     fn the_manual_shows_what_the_command_says() {
-        let manual = include_str!("../../../docs/sizing.md");
+        let manual = include_str!("../../../docs/operate/sizing.md");
         let (_, example) = manual.split_once("```\n$ ").expect("an example");
         let (line, rest) = example.split_once('\n').expect("an answer");
         let (answer, _) = rest.split_once("```").expect("its end");

@@ -69,7 +69,7 @@ fn pages(directory: &Path) -> Vec<PathBuf> {
         let name = path.file_name().and_then(|name| name.to_str()).expect("text");
         if path.is_dir() && !name.starts_with('.') && !["target", "node_modules"].contains(&name) {
             found.extend(pages(&path));
-        } else if name.ends_with(".md") && !path.ends_with("docs/cli.md") {
+        } else if name.ends_with(".md") && !path.ends_with("docs/reference/cli.md") {
             found.push(path);
         }
     }

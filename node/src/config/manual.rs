@@ -1,4 +1,4 @@
-//! The manual lists what the table of keys has: `docs/configuration.md` has a row for each key.
+//! The manual lists what the table of keys has: `docs/reference/configuration.md` has a row for each key.
 
 use super::KEYS;
 use std::{env, fs, path::Path};
@@ -18,7 +18,7 @@ fn rows() -> Vec<String> {
 
 #[test]
 fn the_manual_has_all_keys() {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/configuration.md");
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/configuration.md");
     let page = fs::read_to_string(&file).expect("the page");
     let (before, rest) = page.split_once(HEAD).expect("a table of keys");
     let (told, after) = rest.split_once("\n\n").expect("text after the table");
@@ -31,7 +31,7 @@ fn the_manual_has_all_keys() {
     let changed: Vec<&str> = wanted.iter().map(String::as_str).filter(|row| !told.contains(row)).collect();
     assert!(
         told == wanted,
-        "the table of keys in docs/configuration.md needs other rows:\n{}\n\nto write it: RECORD=1 cargo test --workspace --lib \
+        "the table of keys in docs/reference/configuration.md needs other rows:\n{}\n\nto write it: RECORD=1 cargo test --workspace --lib \
          manual",
         changed.join("\n")
     );

@@ -1,5 +1,5 @@
 //! The availability oracle: every error, and every wait beyond the cost table, needs a fault that affects the request's keys.
-//! `docs/testing.md` has the contract as a table.
+//! `docs/internals/testing.md` has the contract as a table.
 
 use super::{
     changes::LastChanges,

@@ -4,7 +4,7 @@ use super::scenario::{Node, Scenario};
 use sojourn_core::policy::Consistency::{Bounded, Local, Strong};
 use std::time::Duration;
 
-/// The rows of the cost table in `docs/consistency.md`.
+/// The rows of the cost table in `docs/reference/consistency.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
     /// Reads a key that no other region uses at the same time.

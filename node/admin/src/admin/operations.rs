@@ -283,7 +283,7 @@ declare! {
             = GET "/v1/audit/verify", OPERATOR, UNAUDITED, audit::verify;
     }
 
-    /// Moving a namespace from or to another store: see docs/migration.md.
+    /// Moving a namespace from or to another store: see docs/operate/migration.md.
     Migrations {
         /// List migrations.
         list_migrations() -> MigrationList
@@ -319,7 +319,7 @@ declare! {
             = POST "/v1/migrations/{name}/unreadable", OPERATOR, reads("migration.unreadable").paged(), migrations::unreadable;
     }
 
-    /// Rolling upgrades: see docs/upgrade.md.
+    /// Rolling upgrades: see docs/operate/upgrade.md.
     Upgrades {
         /// Show each region's data format.
         get_upgrade() -> Upgrade

@@ -33,33 +33,60 @@ pub const PAGES: [(&str, &str); 41] = pages![
     "runbooks/replicas.md",
     "runbooks/session-size.md",
     "runbooks/unfinished.md",
-    "audit.md",
-    "backup.md",
-    "configuration.md",
-    "deploy.md",
-    "erasure.md",
+    "operate/audit.md",
+    "operate/backup.md",
+    "reference/configuration.md",
+    "operate/deploy.md",
+    "operate/erasure.md",
     "guarantees.md",
-    "migration.md",
-    "namespaces.md",
-    "operations.md",
-    "overload.md",
-    "redis.md",
-    "regions.md",
-    "residency.md",
-    "security.md",
-    "tracing.md",
-    "upgrade.md",
-    "zones.md",
+    "operate/migration.md",
+    "reference/namespaces.md",
+    "operate/operations.md",
+    "operate/overload.md",
+    "reference/redis.md",
+    "operate/regions.md",
+    "operate/residency.md",
+    "operate/security.md",
+    "operate/tracing.md",
+    "operate/upgrade.md",
+    "operate/zones.md",
+];
+
+/// Pages that version 0.6.0 served directly under `docs/`, with the folder that each is in now. Bookmarks still name them.
+pub const MOVED: [(&str, &str); 16] = [
+    ("audit.md", "operate"),
+    ("backup.md", "operate"),
+    ("configuration.md", "reference"),
+    ("deploy.md", "operate"),
+    ("erasure.md", "operate"),
+    ("migration.md", "operate"),
+    ("namespaces.md", "reference"),
+    ("operations.md", "operate"),
+    ("overload.md", "operate"),
+    ("redis.md", "reference"),
+    ("regions.md", "operate"),
+    ("residency.md", "operate"),
+    ("security.md", "operate"),
+    ("tracing.md", "operate"),
+    ("upgrade.md", "operate"),
+    ("zones.md", "operate"),
 ];
 
 #[cfg(test)]
 mod tests {
-    use super::PAGES;
+    use super::{MOVED, PAGES};
     use std::fs;
 
     fn assert_served(name: &str) {
         let path = format!("/dashboard/docs/{name}");
         assert!(PAGES.iter().any(|(served, _)| *served == path), "add {name} to PAGES");
+    }
+
+    #[test]
+    fn former_addresses_lead_to_pages_that_are_served() {
+        for (name, folder) in MOVED {
+            assert_served(&format!("{folder}/{name}"));
+        }
     }
 
     #[test]

@@ -20,7 +20,7 @@ pub(super) use watcher::Watcher;
 use axum::{
     Router,
     http::{HeaderMap, HeaderValue, StatusCode, header},
-    response::{IntoResponse, Response},
+    response::{IntoResponse, Redirect, Response},
     routing::get,
 };
 
@@ -69,7 +69,12 @@ const SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 
 /// The files that the page needs, and the runbooks. Everybody may have them, also while the node starts.
 pub(super) fn routes<S: Clone + Send + Sync + 'static>() -> Router<S> {
     let manual = manual::PAGES.into_iter().map(|(path, text)| (path, MARKDOWN, text));
-    FILES.into_iter().skip(1).chain(manual).fold(Router::new(), |router, (path, media_type, text)| {
+    let redirects = manual::MOVED.into_iter().fold(Router::<S>::new(), |router, (name, folder)| {
+        // Relative, so that it also holds behind a proxy that adds a prefix.
+        let redirect = Redirect::permanent(&format!("{folder}/{name}"));
+        router.route(&format!("/dashboard/docs/{name}"), get(move || std::future::ready(redirect.clone())))
+    });
+    FILES.into_iter().skip(1).chain(manual).fold(redirects, |router, (path, media_type, text)| {
         let tag = tag(text);
         router.route(path, get(async move |headers: HeaderMap| file(&headers, media_type, &tag, text)))
     })

@@ -65,7 +65,7 @@ schema!(Lifetime as "Lifetime" = {
     "type": ["number", "string"],
 });
 schema!(struct Settings as "Settings" = {
-    "description": "Namespace settings. All values are strings: durations such as `30m` or `14d`, sizes such as `100KiB`. Defaults: docs/namespaces.md.",
+    "description": "Namespace settings. All values are strings: durations such as `30m` or `14d`, sizes such as `100KiB`. Defaults: docs/reference/namespaces.md.",
     "type": "object",
     "properties": settings(),
     "additionalProperties": false,

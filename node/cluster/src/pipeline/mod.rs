@@ -1,4 +1,4 @@
-//! The path of a client's request. `docs/architecture.md` has a drawing.
+//! The path of a client's request. `docs/internals/architecture.md` has a drawing.
 //!
 //! 1. [`admit`](crate::backend::admit) applies the namespace's policy. Protocols call it for each command as they build it.
 //! 2. [`encode`] compresses and encrypts values, if the namespace asks for that.

@@ -1,4 +1,4 @@
-//! Admission control: which client work a node starts next, and which it refuses. `docs/overload.md` has the users' view.
+//! Admission control: which client work a node starts next, and which it refuses. `docs/operate/overload.md` has the users' view.
 //!
 //! Work starts in *rounds*. A round is one pass through the runtime's run queue, and admits a *quantum* of work that is sized to keep
 //! rounds short. So excess work waits here, where it has an order, and not in the run queue, where Raft would wait behind it.

@@ -1,5 +1,5 @@
 //! Short leases on keys, which make a `strong` namespace linearizable across regions. A `bounded` one uses absence leases only, which
-//! order its writes. `docs/consistency.md` specifies the protocol.
+//! order its writes. `docs/reference/consistency.md` specifies the protocol.
 //!
 //! - A *read lease* is granted by a session's primary, on one version. The holder answers reads from its replica while that has
 //!   exactly this version. The primary recalls the lease before it shows or acknowledges another version.

@@ -1,4 +1,4 @@
-//! A bounded, exhaustive model check of the leases on keys. See "Model check" in `docs/testing.md`.
+//! A bounded, exhaustive model check of the leases on keys. See "Model check" in `docs/internals/testing.md`.
 //!
 //! A few requests for two keys run in every order, against the real planner and each region's `KeyLeases`. [`world`] replaces the IO.
 

@@ -1,4 +1,4 @@
-//! A bounded, exhaustive model check of session ownership across regions. See "Model check" in `docs/testing.md`.
+//! A bounded, exhaustive model check of session ownership across regions. See "Model check" in `docs/internals/testing.md`.
 //!
 //! Three regions with one shard each share one session. The decisions are those of the product: `State::apply`,
 //! `ControlState::apply` and the planners. The model replaces only the IO around them, by [`actions`] that the

@@ -34,7 +34,7 @@ pub struct SlowOperation {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Wait {
-    /// See docs/tracing.md.
+    /// See docs/operate/tracing.md.
     #[cfg_attr(feature = "schema", schemars(with = "crate::schemas::WaitReason"))]
     pub reason: String,
     /// The node that waited or was waited for; its id if the name is unknown.

@@ -1,4 +1,4 @@
-//! Decides when a command may start although earlier ones of its connection have not ended. `docs/redis.md` states the result.
+//! Decides when a command may start although earlier ones of its connection have not ended. `docs/reference/redis.md` states the result.
 
 use sojourn_core::{Command, Key, Op};
 use std::collections::BTreeMap;

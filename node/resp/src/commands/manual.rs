@@ -1,4 +1,4 @@
-//! The manual lists what the command table has: `docs/redis.md` has a row for each group of commands.
+//! The manual lists what the command table has: `docs/reference/redis.md` has a row for each group of commands.
 
 use super::all;
 use crate::command_table::Spec;
@@ -26,7 +26,7 @@ fn is_offered(spec: &Spec) -> bool {
 
 #[test]
 fn the_manual_has_all_commands() {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/redis.md");
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/redis.md");
     let page = fs::read_to_string(&file).expect("the page");
     let (before, rest) = page.split_once(HEAD).expect("a table of commands");
     let (told, after) = rest.split_once("\n\n").expect("text after the table");
@@ -39,7 +39,7 @@ fn the_manual_has_all_commands() {
     let changed: Vec<&str> = wanted.iter().map(String::as_str).filter(|row| !told.contains(row)).collect();
     assert!(
         told == wanted,
-        "the table of commands in docs/redis.md needs other rows:\n{}\n\nto write it: RECORD=1 cargo test --workspace \
+        "the table of commands in docs/reference/redis.md needs other rows:\n{}\n\nto write it: RECORD=1 cargo test --workspace \
          --lib manual",
         changed.join("\n")
     );
@@ -48,7 +48,8 @@ fn the_manual_has_all_commands() {
 #[test]
 fn the_manual_states_the_limits_of_the_code() {
     use crate::{codec, command_table, drafting, session};
-    let page = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/redis.md")).expect("the page");
+    let page = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/redis.md"))
+        .expect("the page");
     let limits = [
         ("arguments per command", command_table::ARGUMENTS_MANY_MAX - 1),
         ("one argument", codec::BULK_BYTES_MAX >> 10),

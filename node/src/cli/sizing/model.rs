@@ -1,6 +1,6 @@
 //! What a world needs, reckoned from figures that were measured. Nobody is asked.
 //!
-//! The constants come from `compare`, and the times from two 2.0 GHz Xeon cores. When they change, update the examples in docs/sizing.md.
+//! The constants come from `compare`, and the times from two 2.0 GHz Xeon cores. When they change, update the examples in docs/operate/sizing.md.
 
 use serde::Serialize;
 use sojourn_cluster::pipeline::memory_guard::{SESSION_OVERHEAD_BYTES, SESSIONS_PERCENT};

@@ -1,4 +1,4 @@
-//! Each limit that `docs/redis.md` lists, at that limit and beyond it. No request is retried.
+//! Each limit that `docs/reference/redis.md` lists, at that limit and beyond it. No request is retried.
 
 use crate::wire::{Client, bulk, parts, request, shown};
 use sojourn_test_kit::cluster::Cluster;

@@ -69,7 +69,7 @@ async fn spread_table(regions: &[SocketAddr], redis: &Server, table: &str) {
     all.into_iter().for_each(Both::assert_same);
 }
 
-/// Plain `SET`s of a new key in two regions are ordered only if the key is read first, as `docs/consistency.md` says.
+/// Plain `SET`s of a new key in two regions are ordered only if the key is read first, as `docs/reference/consistency.md` says.
 async fn read_first(both: &mut Both, command: &str, context: &str) {
     let words = words(command);
     let step = if words[0].eq_ignore_ascii_case(b"MSET") { 2 } else { words.len() };

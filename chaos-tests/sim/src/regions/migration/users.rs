@@ -74,7 +74,7 @@ pub fn log_in_before(regions: &Regions) {
 pub async fn run(regions: Arc<Regions>, user: u64, mut rng: StdRng, end: watch::Receiver<bool>) {
     let mut sleepers = (user..SLEEPERS / 2).step_by(super::USERS as usize).map(sleeper);
     let (mut region, mut connection) = (user as usize % regions.all.len(), None);
-    // The region of the login. Elsewhere, a plain `SET` may create a second session, as `docs/consistency.md` says.
+    // The region of the login. Elsewhere, a plain `SET` may create a second session, as `docs/reference/consistency.md` says.
     let (mut session, mut born_in, mut past, mut written) = (None::<Key>, None, Vec::new(), 0);
     while !*end.borrow() {
         sleep(Duration::from_millis(rng.random_range(1..=PAUSE_MS_MAX))).await;

@@ -1,4 +1,4 @@
-//! What the exceptions in `docs/consistency.md` allow on one racing key: which values, for which calls, and for how long. The rest of
+//! What the exceptions in `docs/reference/consistency.md` allow on one racing key: which values, for which calls, and for how long. The rest of
 //! the key's history still has to be linearizable.
 
 use super::{COPY_AGE_MAX, Evidence, consistency::KEY_LEASE};

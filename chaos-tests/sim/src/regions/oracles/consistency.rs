@@ -1,4 +1,4 @@
-//! What depends on the run's consistency setting: see `docs/consistency.md`.
+//! What depends on the run's consistency setting: see `docs/reference/consistency.md`.
 
 use super::{Evidence, Nature};
 use crate::{

@@ -54,7 +54,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
 }
 
 /// What became of a write, if a region created or destroyed a later session under the id without having all of this one. The later
-/// one wins: see "Exceptions" in `docs/consistency.md`. A failover can start such a race for any id.
+/// one wins: see "Exceptions" in `docs/reference/consistency.md`. A failover can start such a race for any id.
 fn lost_race(evidence: &Evidence<'_>, conflicts: &[Conflict], key: &Key, rank: Rank) -> Option<&'static str> {
     let history = evidence.reference.history(key);
     let last = history.iter().rfind(|change| change.record.incarnation == rank.0)?;

@@ -6,7 +6,7 @@ import { markdown } from "./markdown.js";
 /** Only paths of this form are fetched, so that a crafted link cannot display other responses of the node. */
 const PAGE = /^docs\/([\w-]+\/)*[\w-]+\.md$/;
 
-const page = new URLSearchParams(location.search).get("page") ?? "docs/runbooks/README.md";
+let page = new URLSearchParams(location.search).get("page") ?? "docs/runbooks/README.md";
 
 /**
  * Where a link in the page leads; `null` for files outside the manual.
@@ -27,6 +27,8 @@ async function content() {
   if (!PAGE.test(page)) return failure("Page not found", "This address does not name a page of the manual.");
   const response = await fetch(page).catch(() => null);
   if (!response) return failure("The node is not responding", "Open this page on another node.");
+  // The links of a page that has moved are relative to its new folder.
+  if (response.redirected) page = response.url.slice(response.url.lastIndexOf("/docs/") + 1);
   if (response.ok) return markdown(await response.text(), resolve);
   const advice = `Nodes serve the runbooks and the pages they link to. Read ${page} in the release archive, or under /usr/share/doc/sojourn.`;
   return failure("Page not built in", advice);
