@@ -31,13 +31,12 @@ use tonic::metadata::AsciiMetadataValue;
 /// A successful write is on disk on a quorum of replicas in one region. A write that fails with [`Error::Unavailable`]
 /// may or may not have been applied. Retries are idempotent.
 ///
-/// Reads are linearizable in the session's home region. In other regions they may be up to a second stale
-/// ([`Session::age_ms`]), but each client gets monotonic reads and reads its own writes. If a user's requests can reach
-/// several clients, store [`Client::token`] in a cookie and pass it to [`Client::resume`].
+/// Reads are linearizable by default. With `bounded` or `local` consistency, those in other regions may be up to a second
+/// stale ([`Session::age_ms`]), but each client gets monotonic reads and reads its own writes. If a user's requests can
+/// reach several clients, store [`Client::token`] in a cookie and pass it to [`Client::resume`].
 ///
-/// A region failover weakens these guarantees: it can lose recent writes, including logouts, unless the namespace uses
-/// `ack = geo`, and a retry across it can apply twice. `docs/guarantees.md` in the Sojourn repository lists all
-/// exceptions.
+/// A region failover can lose recent saves, unless the namespace uses `ack = geo`. `docs/guarantees.md` in the Sojourn
+/// repository says what each failure can lose.
 ///
 /// # Example
 ///

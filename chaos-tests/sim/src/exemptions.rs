@@ -37,7 +37,7 @@ exemptions! {
     UNLOGGED_MISS: 50, "operate/residency.md#losing-a-region", "writes that found no session while a region was unreachable";
     CONTESTED_TOKEN: 10, "guarantees.md#consistency", "tokens of ids that several regions created";
     MISSED_MOVE: 1, "internals/ownership.md#moving-a-session", "moves that a returned region missed";
-    RACE_BETWEEN_AREAS: 25, "guarantees.md#one-id-in-two-areas", "losers of a race between areas without a conflict log entry";
+    RACE_BETWEEN_AREAS: 25, "reference/known-issues.md#one-id-in-two-areas", "losers of a race between areas without a conflict log entry";
     CONFLICT_LOG_VALUE: 25, "guarantees.md#consistency", "values in the conflict log";
     EARLY_VALUE: 10, "operate/residency.md#what-data-leaves-the-area", "values sent before their session existed";
     RACE_FAILOVER: 25, "guarantees.md#what-a-failover-can-undo", "racing keys with writes that a failover left behind";

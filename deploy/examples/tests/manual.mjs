@@ -1,22 +1,20 @@
-// Reads the setups from docs/frameworks/README.md, so that the tests run what users copy.
+// Reads the setups from docs/frameworks, so that the tests run what users copy.
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 
-const PAGE = readFileSync("README.md", "utf8");
-
 /** The text under a heading, up to the next heading. */
 export class Section {
-  constructor(heading) {
-    this.heading = heading;
-    this.text = PAGE.split(/^#{2,} /m).find((section) => section.startsWith(`${heading}\n`));
-    assert.ok(this.text, `docs/frameworks/README.md has no section "${heading}"`);
+  constructor(page, heading) {
+    this.name = `section "${heading}" of docs/frameworks/${page}.md`;
+    this.text = readFileSync(`frameworks/${page}.md`, "utf8").split(/^#{2,} /m).find((section) => section.startsWith(`${heading}\n`));
+    assert.ok(this.text, `there is no ${this.name}`);
   }
 
   /** The first group of each match. There must be a match. */
   find(pattern) {
     const found = [...this.text.matchAll(pattern)].map((match) => match[1]);
-    assert.ok(found.length > 0, `section "${this.heading}" of docs/frameworks/README.md has nothing like ${pattern}`);
+    assert.ok(found.length > 0, `${this.name} has nothing like ${pattern}`);
     return found;
   }
 
@@ -27,7 +25,7 @@ export class Section {
 
   /** The flags of the commands that configure the namespace. */
   namespaceFlags() {
-    return [...this.text.matchAll(/^ {4}sojourn namespace set default (.*)/gm)].map((match) => match[1]);
+    return [...this.text.matchAll(/^sojourn namespace set default (.*)/gm)].map((match) => match[1]);
   }
 }
 

@@ -1,4 +1,4 @@
-// The setups of docs/frameworks/README.md keep their users and saves while each node of a region restarts.
+// The setups of docs/frameworks keep their users and saves while each node of a region restarts.
 
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";

@@ -9,7 +9,7 @@ work=$root/target/framework-tests
 mkdir -p "$work/express"
 cd "$work"
 
-cp -r "$root"/deploy/examples/{django,flask,laravel,tests/*} "$root"/client/node/test/{cluster.mjs,package*.json} "$root"/{deploy/haproxy/haproxy.cfg,docs/frameworks/README.md} .
+cp -r "$root"/deploy/examples/{django,flask,laravel,tests/*} "$root"/client/node/test/{cluster.mjs,package*.json} "$root"/{deploy/haproxy/haproxy.cfg,docs/frameworks} .
 cp "$root"/deploy/examples/express/*.{js,css} express
 (cd "$root/client/node" && npm pack --silent --pack-destination "$work")
 npm install --no-save --ignore-scripts ./sojourn-session-*.tgz passport@0.7.0 playwright-core@1.65.2 axe-core@4.14.1

@@ -1,4 +1,4 @@
-// One small shop in each framework, with the session settings of docs/frameworks/README.md. Each page answers with JSON:
+// One small shop in each framework, with the session settings of docs/frameworks. Each page answers with JSON:
 //
 //   /login/USER     logs in
 //   /               { user, cart, orders }
@@ -27,11 +27,11 @@ function startDjango(shop, host, moreSettings = []) {
   return serve(shop.name, "venv/bin/python -B shops/django_shop.py", { PYTHONPATH: shop.name });
 }
 
-const startDjangoWithEngine = (shop, host) => startDjango(shop, host, shop.section.find(/`(SESSION_ENGINE = .*?)`/g));
+const startDjangoWithItsOwnEngine = (shop, host) => startDjango(shop, host, ['SESSION_ENGINE = "django.contrib.sessions.backends.cache"']);
 
 function startLaravel({ name, db, section }, host) {
   return serve(name, "php -S 127.0.0.1:$PORT shops/laravel.php", {
-    SESSION_DRIVER: section.find(/^ {4}SESSION_DRIVER=(\w+)/gm)[0],
+    SESSION_DRIVER: section.find(/^SESSION_DRIVER=(\w+)/gm)[0],
     // Laravel 8 ignores a URL's user name.
     REDIS_URL: `redis://${host}/${db}?password[]=${name}&password[]=${PASSWORD}`,
     READ_TIMEOUT: section.find(/'read_timeout' => (\d+)/g)[0],
@@ -39,7 +39,7 @@ function startLaravel({ name, db, section }, host) {
 }
 
 function startPhp({ name, db, section }, host) {
-  const settings = section.find(/^ {4}(session\..*)/gm).join("\n").replace("127.0.0.1:7401?", `${host}?database=${db}&auth[]=${name}&auth[]=${PASSWORD}&`);
+  const settings = section.find(/^(session\..*)/gm).join("\n").replace("127.0.0.1:7401?", `${host}?database=${db}&auth[]=${name}&auth[]=${PASSWORD}&`);
   writeFileSync("shops/session.ini", settings);
   // The leading colon keeps the default directory, which loads phpredis.
   return serve(name, "php -S 127.0.0.1:$PORT shops/plain.php", { PHP_INI_SCAN_DIR: ":shops" });
@@ -50,10 +50,10 @@ function startPhp({ name, db, section }, host) {
  * A shop that `hidesErrors` takes a failed read for a missing session.
  */
 export const SHOPS = [
-  { name: "node-package", heading: "Express", lists: ["cart"], start: (shop, host) => startExpress(shop, host, "") },
-  { name: "connect-redis", heading: "With connect-redis", lists: ["cart", "orders"], start: (shop, host) => startExpress(shop, host, "client") },
-  { name: "django-settings", heading: "Django", lists: ["cart", "orders"], start: startDjango, hidesErrors: true },
-  { name: "django-engine", heading: "Django", lists: ["cart", "orders"], start: startDjangoWithEngine },
-  { name: "laravel", heading: "Laravel", lists: ["cart", "orders"], start: startLaravel, isSerial: true },
-  { name: "php", heading: "PHP", lists: ["cart"], start: startPhp, isSerial: true },
-].map((shop, index) => ({ ...shop, db: index + 1, section: new Section(shop.heading) }));
+  { name: "node-package", source: ["express", "Set up"], lists: ["cart"], start: (shop, host) => startExpress(shop, host, "") },
+  { name: "connect-redis", source: ["express", "With connect-redis"], lists: ["cart", "orders"], start: (shop, host) => startExpress(shop, host, "client") },
+  { name: "django-settings", source: ["django", "Without the package"], lists: ["cart", "orders"], start: startDjangoWithItsOwnEngine, hidesErrors: true },
+  { name: "django-engine", source: ["django", "Without the package"], lists: ["cart", "orders"], start: startDjango },
+  { name: "laravel", source: ["laravel", "Set up"], lists: ["cart", "orders"], start: startLaravel, isSerial: true },
+  { name: "php", source: ["php", "Set up"], lists: ["cart"], start: startPhp, isSerial: true },
+].map((shop, index) => ({ ...shop, db: index + 1, section: new Section(...shop.source) }));

@@ -1,4 +1,4 @@
-// The setups of docs/frameworks/README.md keep their users and saves through a rate limit, a traffic spike and a partition of their region.
+// The setups of docs/frameworks keep their users and saves through a rate limit, a traffic spike and a partition of their region.
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";

@@ -99,7 +99,7 @@ impl Index<'_> {
 
 fn an_index_is_replicated_moved_and_restored(members: u64, nodes: u16) {
     let world = crate::spec("na,eu,apac", nodes.into()).dev();
-    let manual = include_str!("../../../docs/frameworks/README.md");
+    let manual = include_str!("../../../docs/frameworks/spring.md");
     let command = manual.lines().find_map(|line| line.trim().strip_prefix("sojourn namespace set default --size-max "));
     // With `local`, each region answers from its replica.
     world.set_default(&[("size_max", command.expect("the setting for Spring")), ("consistency", "local")]);

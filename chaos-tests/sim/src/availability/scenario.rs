@@ -280,7 +280,7 @@ impl Scenario {
         !self.is_ack_geo && self.fault.failover_within().is_some() && time >= self.fault_at
     }
 
-    /// Whether an error may be the known fault "Refused cache refill" of `docs/guarantees.md`.
+    /// Whether an error may be the known fault "Refused cache refill" of `docs/reference/known-issues.md`.
     pub fn may_refuse_refill(&self, error: &str, time: Duration) -> bool {
         !self.has_exact_clocks && self.outage_before(time).is_some() && error.contains("was destroyed")
     }

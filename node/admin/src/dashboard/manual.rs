@@ -8,7 +8,7 @@ macro_rules! pages {
 }
 
 /// The URL path and the text of each page.
-pub const PAGES: [(&str, &str); 41] = pages![
+pub const PAGES: [(&str, &str); 42] = pages![
     "runbooks/README.md",
     "runbooks/areas.md",
     "runbooks/certificates.md",
@@ -39,6 +39,7 @@ pub const PAGES: [(&str, &str); 41] = pages![
     "operate/deploy.md",
     "operate/erasure.md",
     "guarantees.md",
+    "reference/known-issues.md",
     "operate/migration.md",
     "reference/namespaces.md",
     "operate/operations.md",

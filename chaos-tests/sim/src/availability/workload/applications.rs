@@ -23,7 +23,7 @@ enum Guard {
 }
 
 /// The commands that add a member `$` to a collection `@`, remove it and look for it, and the last one's reply without it.
-/// Hashes are left out: see "Refilled hash" in `docs/guarantees.md`.
+/// Hashes are left out: see "Refilled hash" in `docs/reference/known-issues.md`.
 const COLLECTIONS: [[&str; 4]; 2] =
     [["SADD @ $", "SREM @ $", "SISMEMBER @ $", "0"], ["ZADD @ 1 $", "ZREM @ $", "ZSCORE @ $", ""]];
 
