@@ -9,6 +9,7 @@ import sys
 import tempfile
 import time
 import unittest
+import urllib.error
 import urllib.parse
 import urllib.request
 from contextlib import ExitStack
@@ -300,8 +301,15 @@ echo $_SESSION['user_id'] ?? 'nobody';
         self.write("session.php", "<?php\n")
         self.follow(steps := blocks("docs/frameworks/php.md"))
         self.write("session.php", self.PAGES)
-        self.serve("php -c php.ini -S 127.0.0.1:$PORT session.php")
+        self.serve("php -c php.ini -d display_errors=0 -S 127.0.0.1:$PORT session.php")
         self.assert_logs_out_everywhere(self.by_command(steps))
+
+        browser = Browser(self.base + SITE)
+        browser.open("/login")
+        self.shell("sojourn dev kill na")
+        self.assertRaises(urllib.error.HTTPError, browser.open, "/")
+        self.shell("sojourn dev start na")
+        self.assertEqual(browser.open("/"), "1", "an outage logged the user out")
 
 
 if __name__ == "__main__":

@@ -41,6 +41,7 @@ function startLaravel({ name, db, section }, host) {
 function startPhp({ name, db, section }, host) {
   const settings = section.find(/^(session\..*)/gm).join("\n").replace("127.0.0.1:7401?", `${host}?database=${db}&auth[]=${name}&auth[]=${PASSWORD}&`);
   writeFileSync("shops/session.ini", settings);
+  writeFileSync("shops/session.php", `<?php\n${section.code("php")[0]}`);
   // The leading colon keeps the default directory, which loads phpredis.
   return serve(name, "php -S 127.0.0.1:$PORT shops/plain.php", { PHP_INI_SCAN_DIR: ":shops" });
 }

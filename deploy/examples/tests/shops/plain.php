@@ -1,10 +1,8 @@
 <?php
 
-// The pages of shops.mjs on PHP's own sessions. `session.ini` is written from the manual.
+// The pages of shops.mjs on PHP's own sessions. `session.ini` and `session.php` are written from the manual.
 
-// PHP only warns of a failed read or save.
-set_error_handler(fn (int $level, string $message) => throw new ErrorException($message));
-session_start();
+require __DIR__ . '/session.php';
 
 [, $page, $argument] = explode('/', $_SERVER['REQUEST_URI'] . '/');
 if ($page === 'login') {
