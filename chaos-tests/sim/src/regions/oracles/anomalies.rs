@@ -53,6 +53,12 @@ impl RacingKey<'_> {
             if lost.base.is_none() {
                 anomalies.push(Anomaly::Fork { from, until, value: None });
             }
+            // A call that was answered after the fence has the reply of its second application. Readers have seen its first.
+            let is_repeated = |call: &Call| {
+                let is_late = call.ended.as_ref().is_some_and(|(ended, _)| ended.at >= from);
+                is_late && !call.request.is_read() && may_have_caused(call, lost)
+            };
+            anomalies.extend(fork(lost, lost.by.at, lost.by.at).filter(|_| self.calls.iter().any(is_repeated)));
             let versions = self.history.iter().filter(|change| Some(change.rank()) >= lost.base);
             anomalies.extend(versions.filter_map(|change| fork(change, from, until.min(self.logged_out_at(change)))));
         }

@@ -152,6 +152,27 @@ mod tests {
         assert_eq!([false, true].map(accepts), [true, false]);
     }
 
+    /// The first `DEL` is applied by a region that is then lost, and finds nothing when it is repeated at the successor.
+    #[test]
+    fn a_lost_application_explains_reads_only_at_its_own_time() {
+        let call = |request, (from, to), reply| Call {
+            region: 0,
+            request,
+            invoked: moment(from),
+            ended: Some((moment(to), reply)),
+            is_refused: false,
+        };
+        let calls = [
+            call(Request::Set(1), (0, 1), Reply::Okay),
+            call(Request::Delete, (2, 30), Reply::Int(0)),
+            call(Request::Get, (4, 5), Reply::Nil),
+            call(Request::Delete, (6, 29), Reply::Int(1)),
+        ];
+        let fork = |from, until, value| Anomaly::Fork { from: moment(from).at, until: moment(until).at, value };
+        let accepts = |applied| search(&calls, true, &[fork(20, 25, Some(1)), fork(applied, applied, None)]).is_ok();
+        assert_eq!([3, 10].map(accepts), [true, false]);
+    }
+
     #[test]
     fn a_stale_value_excuses_one_call_only() {
         let stale = [Anomaly::Stale { invoked: moment(20), value: Some(1) }];
