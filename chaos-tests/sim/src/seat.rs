@@ -62,8 +62,6 @@ pub struct Abroad {
     pub has_default_intervals: bool,
     /// Whether the log has to take a backlog that arrives at once.
     pub has_large_log: bool,
-    /// Whether all clocks agree. Otherwise they are up to a second apart.
-    pub has_exact_clocks: bool,
 }
 
 /// What a node has of the other regions, as long as it lives.

@@ -179,13 +179,10 @@ impl World {
     ) -> Self {
         let is_checked = plan.expects("wrong-clock-leads");
         let machines = (1..=seat.nodes + u64::from(plan.operated())).map(|number| {
-            let (mut drift_ppm, mut offset_ms) = (rng.random_range(-200..=200), rng.random_range(-500..=500));
+            let (drift_ppm, mut offset_ms) = (rng.random_range(-200..=200), rng.random_range(-500..=500));
             if plan.scene() == Some(Scene::Rush) {
                 // What is ahead of its own clock must not be behind that of another machine.
                 offset_ms = 0;
-            }
-            if seat.abroad.as_ref().is_some_and(|abroad| abroad.has_exact_clocks) {
-                (drift_ppm, offset_ms) = (0, 0);
             }
             let clock = MachineClock::new(drift_ppm, offset_ms, suspended.clone(), is_checked);
             let disk = SimulatedDisk::new(rng.random());

@@ -284,7 +284,14 @@ impl<'a> Shard<'a> {
     }
 
     fn apply(&mut self, key: &Key, op: Op) -> Result<Outcome, Failure> {
-        let command = Command { request: Request::default(), key: key.clone(), rules: rules(), touched: None, op };
+        let command = Command {
+            request: Request::default(),
+            key: key.clone(),
+            rules: rules(),
+            touched: None,
+            based_on: Vec::new(),
+            op,
+        };
         let mut effects = Vec::new();
         let outcome = self.state.apply(self.now, command, &mut effects);
         for effect in effects {

@@ -67,7 +67,14 @@ fn record() -> Vec<Life> {
             stamp += dice.pick(&[0, 1, 1, 2_000]);
             let size_bytes_max = if position == 0 { 4_096 } else { dice.pick(&[4, 4_096, 4_096]) };
             let rules = Rules { size_bytes_max, ..Policy::default().rules(false) };
-            let command = Command { request: Request::default(), key: key.clone(), rules, touched: None, op };
+            let command = Command {
+                request: Request::default(),
+                key: key.clone(),
+                rules,
+                touched: None,
+                based_on: Vec::new(),
+                op,
+            };
             let entry = encode_container(FORMAT_VERSION, &(stamp, vec![command])).expect("this format has it");
             let digest = apply(&mut state, &Proposal(entry.clone().into()));
             (entry.into(), digest)

@@ -19,7 +19,14 @@ fn key(number: u64) -> Key {
 fn command(sequence: u64, number: u64, op: Op) -> Command {
     // As a node names its writes: some are under way, what is below them is settled.
     let request = Request { origin: 7, sequence, settled: sequence.saturating_sub(64) };
-    Command { request, key: key(number), rules: Policy::default().rules(false), touched: None, op }
+    Command {
+        request,
+        key: key(number),
+        rules: Policy::default().rules(false),
+        touched: None,
+        based_on: Vec::new(),
+        op,
+    }
 }
 
 fn set() -> Op {

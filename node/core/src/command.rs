@@ -44,6 +44,8 @@ pub struct Command {
     /// The idle deadline that the leader has in memory, if it is later than the logged one. It is applied before
     /// `op`.
     pub touched: Option<Stamp>,
+    /// The sessions that its saves mean, if it has waited. It is refused as a whole if one of them was deleted.
+    pub based_on: Vec<crate::late_saves::Basis>,
     /// The operation.
     pub op: Op,
 }
@@ -51,7 +53,7 @@ pub struct Command {
 impl Command {
     /// A write without a request id. The node that is asked gives it one.
     pub fn new(key: Key, rules: Rules, op: Op) -> Self {
-        Self { request: Request::default(), key, rules, touched: None, op }
+        Self { request: Request::default(), key, rules, touched: None, based_on: Vec::new(), op }
     }
 
     /// The same for a write that no client has asked for. It goes by the default policy.

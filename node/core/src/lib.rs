@@ -21,6 +21,7 @@ pub mod follow_user;
 pub mod glob;
 pub mod ids;
 pub mod key_leases;
+pub mod late_saves;
 pub mod lease;
 pub mod liveness;
 pub mod logins;

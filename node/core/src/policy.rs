@@ -331,7 +331,6 @@ impl Policy {
             bypasses_migration: false,
             delayed_since: None,
             had_session: false,
-            unsent: None,
             logins: self.login_rules(minted),
         }
     }

@@ -31,13 +31,10 @@ pub struct Rules {
     pub migration_home: Option<RegionId>,
     /// Set for a client's write that bypasses a store migration, as in phase 5. No leader proposes it in an earlier phase.
     pub bypasses_migration: bool,
-    /// When the request arrived, if an outage has delayed it. It does not create a session again that was deleted since.
+    /// Format 14's form of [`Command::based_on`](crate::Command::based_on): sessions that were deleted after this time are not created again.
     pub delayed_since: Option<Stamp>,
-    /// Whether its key had a session then. It does not overwrite one that has replaced that.
+    /// Whether the command's key had a session then. It does not overwrite one that has replaced that.
     pub had_session: bool,
-    /// The part of that time in which the request had not been sent yet: from the end of a process pause to its arrival. Deletes of
-    /// that time have not overtaken it.
-    pub unsent: Option<(Stamp, Stamp)>,
     /// The lifetime of sessions, and what is recorded of logins and logouts.
     pub logins: LoginRules,
 }

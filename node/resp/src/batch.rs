@@ -24,7 +24,6 @@ use super::{
 use calls::{Calls, Response};
 use entry::{Context, Entry, Work};
 use order::{Chain, Earlier};
-use sojourn_cluster::backend::failover_wait::FailoverWait;
 use sojourn_core::Answer;
 use std::{collections::VecDeque, future::poll_fn, mem::take, sync::Arc, task::Poll, time::Duration};
 use tokio::time::Instant;
@@ -71,6 +70,8 @@ pub struct Batch {
     reads_max: usize,
     /// The responses and bytes that were replied since that was adapted.
     sample: (usize, usize),
+    /// The earliest time at which the command that is added next can have been sent.
+    pub next_sent_after: Option<Instant>,
 }
 
 impl Default for Batch {
@@ -89,6 +90,7 @@ impl Default for Batch {
             load: [0; 4],
             reads_max: READS_AT_FIRST,
             sample: (0, 0),
+            next_sent_after: None,
         }
     }
 }
@@ -127,6 +129,11 @@ impl Batch {
     /// Since when the first command has been waiting for the region.
     pub fn since(&self) -> Option<Instant> {
         self.entries.front()?.since
+    }
+
+    /// The earliest time at which the first command can have been sent.
+    pub fn sent_after(&self) -> Option<Instant> {
+        self.entries.front()?.sent_after
     }
 
     /// Whether the batch must end before `plan` can be added.
@@ -176,7 +183,7 @@ impl Batch {
         if entry.responses > 0 {
             (self.waiting, self.unfinished, self.has_changed) = (self.waiting + 1, self.unfinished + 1, true);
         }
-        self.entries.push_back(entry);
+        self.entries.push_back(Entry { sent_after: self.next_sent_after, ..entry });
     }
 
     /// Runs all commands and writes their replies.
@@ -190,11 +197,6 @@ impl Batch {
     /// Whether all commands have ended.
     pub fn is_done(&self) -> bool {
         self.unfinished == 0
-    }
-
-    /// Whether a command has yet to start, or takes several steps.
-    pub fn may_write_later(&self) -> bool {
-        self.waiting > 0 || self.load[1] > 0
     }
 
     /// Whether all commands have ended, or one is known to wait for another region.
@@ -261,17 +263,17 @@ impl Batch {
                     self.calls.write_in_chunks(server, addresses.collect(), take(commands))
                 }
                 Work::Reads(own, ..) if own.len() > chunks::KEYS_MAX => {
-                    self.calls.read_in_chunks(server, addresses.collect(), take(own))
+                    self.calls.read_in_chunks(server, addresses.collect(), take(own).into_vec())
                 }
                 Work::Writes(commands, _) => writes.extend(addresses.zip(take(commands))),
                 Work::Reads(own, ..) if entry.footprint.chain.is_none() => {
-                    self.calls.read(server, (addresses.collect(), take(own)), true)
+                    self.calls.read(server, (addresses.collect(), take(own).into_vec()), true)
                 }
                 Work::Reads(own, ..) => {
                     reads.0.reserve(self.waiting + 1);
                     reads.1.reserve(self.waiting + 1);
                     reads.0.extend(addresses);
-                    reads.1.append(own);
+                    reads.1.extend(own.drain(..));
                 }
                 Work::Task(_, Some(program)) => writes.extend(addresses.zip([program.command()])),
                 Work::Task(task, None) => {
@@ -361,7 +363,7 @@ fn note_times(server: &Server, session: &Session, entries: &[Entry]) {
 /// The first entry has held up the others. Those that arrived with it are a pipeline, whose client waits for all replies anyway.
 fn note_blocked(server: &Server, session: &Session, entries: &[Entry]) {
     let [first, .., last] = entries else { return };
-    if first.since == last.since || !FailoverWait::current().is_some_and(|connection| connection.is_shared()) {
+    if first.since == last.since || !server.caller.is_shared() {
         return;
     }
     for entry in entries.iter().rev().take_while(|entry| entry.since != first.since) {

@@ -9,7 +9,7 @@ use super::{
     session::Session, stats::Stats,
 };
 use futures::future::BoxFuture;
-use sojourn_cluster::backend::{Read, Unavailable};
+use sojourn_cluster::backend::{Few, Read, Unavailable};
 use sojourn_core::{Answer, Command, Key, Kind, Outcome, Projection, Query, View};
 use std::sync::Arc;
 
@@ -29,13 +29,14 @@ pub type Tell = fn(&mut Reply, &mut Results<'_, Outcome>) -> Result<(), Error>;
 pub type Finish = Box<dyn FnOnce(&mut Session, &mut Reply) -> Result<(), Error> + Send>;
 
 /// What remains to be done for a command.
+#[expect(clippy::large_enum_variant, reason = "a single read takes no allocation")]
 pub enum Plan {
     /// Nothing: the reply is written already.
     Done,
     /// Writes that do not depend on each other.
     Writes(Vec<Command>, OnWrite),
     /// Reads.
-    Reads(Vec<Read>, OnRead),
+    Reads(Few<Read>, OnRead),
     /// Several dependent steps. They start after all earlier commands have been answered.
     Task(BoxFuture<'static, Result<Finish, Error>>),
     /// Several dependent steps that concern only some sessions and return the reply. They run beside earlier and later
@@ -79,7 +80,7 @@ impl Plan {
         projection: Projection,
         on: impl FnOnce(&mut Reply, Option<Box<View>>) -> Result<(), Error> + Send + 'static,
     ) -> Self {
-        Self::reads(vec![get(key, projection)], move |reply, results| on(reply, results.view()?))
+        Self::Reads(Few::from([get(key, projection)]), Box::new(move |reply, results| on(reply, results.view()?)))
     }
 
     /// A read of one session, which fails with `WRONGTYPE` if the session is not of `kind`.
@@ -97,7 +98,7 @@ impl Plan {
         reads: Vec<Read>,
         on: impl FnOnce(&mut Reply, &mut Results<'_, Answer>) -> Result<(), Error> + Send + 'static,
     ) -> Self {
-        Self::Reads(reads, Box::new(on))
+        Self::Reads(reads.into(), Box::new(on))
     }
 
     /// The writes that are known before any of them is sent: all but those of plans with several steps.

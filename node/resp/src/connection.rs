@@ -9,6 +9,7 @@
 //! piece.
 
 mod admission;
+mod arrivals;
 mod backlog;
 
 use super::{
@@ -31,9 +32,10 @@ use super::{
     slow_log,
 };
 use admission::{Turns, Verdict};
+use arrivals::Arrivals;
 use bytes::{Buf, BytesMut};
 use futures::FutureExt;
-use sojourn_cluster::backend::failover_wait::FailoverWait;
+use sojourn_cluster::backend::caller::Caller;
 use std::{
     future::poll_fn,
     io,
@@ -44,6 +46,7 @@ use std::{
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     sync::mpsc,
+    task::coop::{has_budget_remaining, unconstrained},
     time::{Sleep, sleep, sleep_until, timeout},
 };
 
@@ -90,7 +93,7 @@ pub struct Connection<S> {
     inbox: mpsc::UnboundedReceiver<Arc<Push>>,
     patience: Patience,
     turns: Turns,
-    failover: FailoverWait,
+    arrivals: Arrivals,
     /// Kept between requests: postponing a timer is cheaper than starting one.
     timer: Pin<Box<Sleep>>,
 }
@@ -121,7 +124,7 @@ impl From<io::Error> for End {
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
     /// A connection that has just been accepted. It is among the server's clients until it is dropped.
-    pub fn new(stream: S, client: Arc<Client>, inbox: mpsc::UnboundedReceiver<Arc<Push>>, server: Arc<Server>) -> Self {
+    pub fn new(stream: S, client: Arc<Client>, inbox: mpsc::UnboundedReceiver<Arc<Push>>, server: &Server) -> Self {
         server.clients.add(Arc::clone(&client));
         let is_trusted = server.gate.trusts(client.peer.ip());
         let session = Session::new(client, is_trusted, server.backend.region());
@@ -133,8 +136,8 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
             batch: Batch::default(),
             reply: Reply::default(),
             session,
-            failover: FailoverWait::new(server.pauses.clone()),
-            server,
+            arrivals: Arrivals::new(&server.pauses),
+            server: server.for_connection(),
             inbox,
             patience: Patience::default(),
             turns: Turns::default(),
@@ -145,7 +148,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
     /// Serves the client until the connection ends. It borrows, because a future keeps room for each place to which a value moves, and
     /// every idle client would pay for that.
     pub async fn run(&mut self) {
-        let end = self.failover.clone().scope(self.serve()).await;
+        let end = self.serve().await;
         // Commands that are left must not go on.
         self.batch = Batch::default();
         match end {
@@ -235,6 +238,11 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
                     }
                 }
             }
+            let sent_after = self.arrivals.sent_after(self.turns.offset);
+            self.batch.next_sent_after = Some(sent_after);
+            if self.batch.is_empty() && !matches!(parsed, Parsed::Partial) {
+                self.server.caller.note_sent_after(sent_after, true);
+            }
             let mut run = Run {
                 server: &self.server,
                 session: &mut self.session,
@@ -258,12 +266,12 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
                         let (mut queued, mut queued_at) = (BytesMut::new(), None);
                         let watch = async {
                             Box::pin(until_queued(&mut self.stream, &mut queued)).await;
-                            self.failover.note_queued();
+                            self.server.caller.note_shared();
                             queued_at = Some(Instant::now());
                             // These bytes are counted below.
                             let (stream, uncounted) = (&mut self.stream, Counter::default());
-                            Box::pin(until_disconnected(stream, &mut queued, &uncounted, &self.failover)).await;
-                            self.failover.note_disconnected();
+                            Box::pin(until_disconnected(stream, &mut queued, &uncounted, &self.server.caller)).await;
+                            self.server.caller.note_disconnected();
                             std::future::pending().await
                         };
                         tokio::select! {
@@ -316,12 +324,12 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
     /// Waits for the requests under way. Those that take long are cancelled if the client hangs up: it has probably
     /// asked another node since, and a write that is still being retried here could be applied after that.
     async fn finish(&mut self) -> Result<(), End> {
-        let Self { stream, input, batch, reply, session, server, failover, timer, .. } = self;
+        let Self { stream, input, batch, reply, session, server, timer, .. } = self;
         let gives_up = async {
             let due = tokio::time::Instant::now() + GIVES_UP_AFTER;
             timer.as_mut().reset(due);
             timer.await;
-            until_disconnected(stream, input, &server.stats.bytes_in, failover).await;
+            until_disconnected(stream, input, &server.stats.bytes_in, &server.caller).await;
             GIVES_UP_AFTER + due.elapsed()
         };
         tokio::select! {
@@ -361,19 +369,21 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
                 continue;
             }
             let since = self.batch.since().unwrap_or_else(tokio::time::Instant::now);
-            self.failover.note_oldest_request(since);
+            self.server.caller.note_oldest_read(since);
+            self.batch.sent_after().into_iter().for_each(|time| self.server.caller.note_sent_after(time, false));
             self.make_room();
+            let end = self.end();
             let has_room = !has_left && self.input.len() < LEFT_BYTES_MAX;
             tokio::select! {
                 biased;
                 () = self.batch.run_until(&self.server, Batch::has_reply) => {
                     self.batch.write_replies(&self.server, &mut self.session, &mut self.reply);
                 }
-                read = read_noting_wait(&mut self.stream, &mut self.input, &self.failover), if has_room => match read {
+                read = read_noting_wait(&mut self.stream, &mut self.input, (&mut self.arrivals, end), &self.server), if has_room => match read {
                     Ok(0) | Err(_) => has_left = true,
                     Ok(bytes) => {
                         if began.elapsed() >= PIPELINE_ARRIVES_WITHIN {
-                            self.failover.note_queued();
+                            self.server.caller.note_shared();
                         }
                         self.server.stats.bytes_in.add(bytes as u64);
                     }
@@ -422,8 +432,12 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
         if self.reply.len() > REPLY_BYTES_MAX {
             return Err(End::TooMuch);
         }
-        if self.server.pauses.is_draining() && self.batch.is_empty() {
-            self.failover.note_answered();
+        if let Some(drained) = self.server.pauses.draining_until() {
+            sleep_until(drained).await;
+        }
+        // What a client sends in answer to late replies has not waited with them.
+        if self.batch.is_empty() && self.server.caller.arrival().1.is_some() && self.input.len() < LEFT_BYTES_MAX {
+            self.read_waiting();
         }
         let Self { stream, input, batch, reply, session, server, .. } = self;
         // Who is not logged in has little to ask.
@@ -450,9 +464,10 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
         let (is_known, bytes) = (self.session.namespace.is_some(), self.input.len());
         self.turns.end();
         let held = bytes + self.session.transaction.as_ref().map_or(0, |transaction| transaction.bytes);
+        let end = self.end();
         let read = async {
             let _charge = (held >= SMALL_BYTES).then(|| self.server.buffers.charge_blocked(&self.session.client, held));
-            read_noting_wait(&mut self.stream, &mut self.input, &self.failover).await
+            read_noting_wait(&mut self.stream, &mut self.input, (&mut self.arrivals, end), &self.server).await
         };
         tokio::select! {
             biased;
@@ -461,8 +476,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
                 bytes => {
                     self.is_filled = self.input.len() == self.input.capacity();
                     self.server.stats.bytes_in.add(bytes as u64);
-                    self.failover.note_idle();
-                    self.failover.note_oldest_request(tokio::time::Instant::now());
+                    self.server.caller.note_idle();
                     if self.server.pauses.was_paused_recently() && self.has_disconnected().await? {
                         tracing::info!(client = self.session.client.id, "dropping requests: client disconnected during a process pause");
                         return Err(End::Quietly);
@@ -488,6 +502,22 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
             }
         }
         Ok(false)
+    }
+
+    /// The offset of the next byte from the socket.
+    fn end(&self) -> u64 {
+        self.turns.offset + self.input.len() as u64
+    }
+
+    /// Reads what the socket has now. Returns how many bytes that is, or `None` if it is empty; 0 at its end.
+    fn read_waiting(&mut self) -> Option<usize> {
+        self.input.reserve(READ_BYTES_MIN / 4);
+        let read = unconstrained(self.stream.read_buf(&mut self.input)).now_or_never().map(Result::unwrap_or_default);
+        match read {
+            Some(bytes) => self.server.stats.bytes_in.add(bytes as u64),
+            None => self.arrivals.note_empty(self.end(), &self.server.pauses, &self.server.caller),
+        }
+        read
     }
 
     fn make_room(&mut self) {
@@ -528,22 +558,24 @@ fn runs_alone(args: Args<'_>, session: &Session) -> bool {
     call::find(args).is_ok_and(|spec| spec.has(flag::BARRIER) || session.transaction.is_some() && spec.name == "exec")
 }
 
-/// Reads, and tells `failover` when a backlog of requests has ended.
+/// Reads the bytes from `offset` on, and notes if it had to wait for them.
 async fn read_noting_wait(
     stream: &mut (impl AsyncRead + Unpin),
     input: &mut BytesMut,
-    failover: &FailoverWait,
+    (arrivals, offset): (&mut Arrivals, u64),
+    server: &Server,
 ) -> io::Result<usize> {
-    let (was_empty, mut has_waited) = (input.is_empty(), false);
-    let mut read = pin!(stream.read_buf(input));
+    let (mut read, mut was_empty) = (pin!(stream.read_buf(input)), false);
     let read = poll_fn(|context| {
+        // A task that has run for long is made to yield, whatever its socket has.
+        let may_read = has_budget_remaining();
         let polled = read.poll_unpin(context);
-        has_waited |= polled.is_pending();
+        was_empty |= may_read && polled.is_pending();
         polled
     });
     let read = read.await;
-    if was_empty && has_waited {
-        failover.note_fresh_read();
+    if was_empty {
+        arrivals.note_empty(offset, &server.pauses, &server.caller);
     }
     read
 }
@@ -561,14 +593,14 @@ async fn until_disconnected(
     stream: &mut (impl AsyncRead + Unpin),
     input: &mut BytesMut,
     bytes_in: &Counter,
-    failover: &FailoverWait,
+    caller: &Caller,
 ) {
     while input.len() < LEFT_BYTES_MAX {
         match stream.read_buf(input).await {
             Ok(0) | Err(_) => return,
             Ok(bytes) => bytes_in.add(bytes as u64),
         }
-        failover.note_queued();
+        caller.note_shared();
     }
     std::future::pending().await
 }

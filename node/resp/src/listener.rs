@@ -151,7 +151,7 @@ impl Server {
     {
         self.stats.connections.add(1);
         let (client, inbox) = Client::new(self.clients.next_id(), peer, self.address);
-        let mut connection = Connection::new(stream, Arc::clone(&client), inbox, Arc::clone(self));
+        let mut connection = Connection::new(stream, Arc::clone(&client), inbox, self);
         let followed = self.options.slow.as_ref().map(|slow| slow.connection()).unwrap_or_default();
         let run = async move {
             let _place = place;

@@ -7,7 +7,7 @@ use super::{
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use sojourn_cluster::{
-    backend::{Backend, Read, Topology, pauses::Pauses},
+    backend::{Backend, Read, Topology, caller::Caller, pauses::Pauses},
     drafting::Queues,
 };
 use sojourn_core::{Key, Projection, Query, ShardId, View, policy::Namespace, region::Member};
@@ -21,6 +21,7 @@ use std::{
     collections::BTreeMap,
     hash::{BuildHasher, RandomState},
     net::{IpAddr, SocketAddr},
+    ops::Deref,
     sync::Arc,
     time::Duration,
 };
@@ -93,10 +94,27 @@ impl Default for RespOptions {
     }
 }
 
-/// The state that all connections of an endpoint share.
+/// An endpoint, as one connection uses it.
 pub struct Server {
-    /// The region, which executes reads and writes.
+    /// The region, which executes reads and writes. It knows whose they are.
     pub backend: Arc<dyn Backend>,
+    /// The connection, as the region knows it.
+    pub caller: Caller,
+    shared: Arc<Endpoint>,
+}
+
+impl Deref for Server {
+    type Target = Endpoint;
+
+    fn deref(&self) -> &Endpoint {
+        &self.shared
+    }
+}
+
+/// The state that all connections of an endpoint share.
+pub struct Endpoint {
+    /// The region, for work that outlasts a connection.
+    pub region: Arc<dyn Backend>,
     /// The endpoint's options.
     pub options: RespOptions,
     /// Counters.
@@ -133,9 +151,9 @@ impl Server {
             let (key, connections) = (random_key(|| backend.random_u64()), Arc::new(OpenConnections::new(None)));
             Arc::new(Gatekeeper::new(key, true, connections, |_| {}))
         });
-        let server = Arc::new(Self {
+        let shared = Arc::new(Endpoint {
             pauses: backend.pauses(),
-            backend,
+            region: Arc::clone(&backend),
             buffers: Buffers::new(options.buffer_bytes_max),
             options,
             stats: Stats::default(),
@@ -150,8 +168,16 @@ impl Server {
             address,
             hashing: RandomState::new(),
         });
+        let server = Arc::new(Self { backend, caller: Caller::default(), shared });
         server.backend.set_interpreter(Arc::<Self>::downgrade(&server));
         server
+    }
+
+    /// The same endpoint for a new connection.
+    pub(crate) fn for_connection(&self) -> Arc<Self> {
+        let caller = Caller::default();
+        let backend = self.region.for_caller(caller.clone()).unwrap_or_else(|| Arc::clone(&self.region));
+        Arc::new(Self { backend, caller, shared: Arc::clone(&self.shared) })
     }
 
     /// A hash to show instead of an id. It is the same for the same id until the node restarts, and different on

@@ -4,6 +4,7 @@ use crate::{wire_enum, wire_struct};
 use sojourn_core::{
     Command, Condition, Expiry, Op, Outcome, Refusal, Request, Rules,
     command::{ExpireCondition, ListEnd, MintedIds, MoveStep, ScoreRules},
+    late_saves::Basis,
     logins::LoginRules,
     reconciliation::Orphaned,
     state::PendingMove,
@@ -25,14 +26,14 @@ wire_struct!(Rules {
     @14 delayed_since,
     @14 had_session,
     @14 logins,
-    @15 unsent,
 });
 wire_struct!(
     LoginRules { lifetime_ms, protects_logouts, reads_users, records_logins },
     may_be_left_out: |rules| *rules == LoginRules::default()
 );
 wire_enum!(MintedIds { 0 => AsOthers, 1 => UsedOnce { absolute_ms }, 2 => New });
-wire_struct!(Command { request, key, rules, touched, op });
+wire_struct!(Basis { key_hash, incarnation, deadline });
+wire_struct!(Command { request, key, rules, touched, @15 based_on, op });
 wire_enum!(Expiry { 0 => Keep, 1 => Default, 2 => After { ms }, 3 => At { ms }, 4 => Never });
 wire_enum!(Condition { 0 => Always, 1 => IfAbsent, 2 => IfPresent, @14 3 => IfExpired { idle_ms }, @14 4 => Restart });
 wire_enum!(ExpireCondition {

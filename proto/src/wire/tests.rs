@@ -56,7 +56,14 @@ fn view() -> View {
 
 fn command(op: Op) -> Command {
     let request = Request { origin: 1, sequence: 300, settled: 299 };
-    Command { request, key: key("sess:{x}1"), rules: Policy::default().rules(false), touched: Some(12), op }
+    Command {
+        request,
+        key: key("sess:{x}1"),
+        rules: Policy::default().rules(false),
+        touched: Some(12),
+        based_on: Vec::new(),
+        op,
+    }
 }
 
 fn commands() -> Vec<Command> {

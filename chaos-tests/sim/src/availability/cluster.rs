@@ -105,7 +105,6 @@ impl Cluster {
                 old_stores: None,
                 has_default_intervals: true,
                 has_large_log: scenario.fault == Fault::Congestion,
-                has_exact_clocks: scenario.has_exact_clocks,
             };
             let seat = Seat {
                 region: RegionId(region as u16),

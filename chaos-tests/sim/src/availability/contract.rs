@@ -220,8 +220,7 @@ fn of_cut_link(scenario: &Scenario, request: &Request, outage: &Range<Duration>)
 /// Whether a request is that of a user at home with a connection of their own, in an outage that must cause no error.
 fn only_waits(scenario: &Scenario, request: &Request) -> bool {
     let is_at_home = request.home == Home::In(request.node.region) && !request.is_multiplexed;
-    let is_refill = request.error.as_ref().is_some_and(|error| scenario.may_refuse_refill(error, request.ended));
-    is_at_home && !is_refill && scenario.fault == Fault::ShortOutage && scenario.second_fault_at.is_none()
+    is_at_home && scenario.fault == Fault::ShortOutage && scenario.second_fault_at.is_none()
 }
 
 fn of_lost_region(
@@ -290,7 +289,6 @@ mod tests {
             lease: seconds(3),
             is_rehoming: false,
             has_grown: false,
-            has_exact_clocks: false,
             has_planned_failover: false,
             second_fault_at: None,
             victim: Node { region: 1, machine: 0 },

@@ -8,8 +8,7 @@ use super::{
 
 #[tokio::test(start_paused = true)]
 async fn a_paused_node_refuses_no_later_write_and_tears_no_transfer() {
-    let configure = |scenario: &mut Scenario| scenario.has_exact_clocks = true;
-    play_script(Fault::NodePaused, configure, async |run| applications::at_home(run.clone()).await).await;
+    play_script(Fault::NodePaused, |_| {}, async |run| applications::at_home(run.clone()).await).await;
 }
 
 #[tokio::test(start_paused = true)]

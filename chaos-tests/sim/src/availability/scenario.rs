@@ -142,8 +142,6 @@ pub struct Scenario {
     pub is_rehoming: bool,
     /// Whether the cluster began with one region, whose operator configured the namespace then.
     pub has_grown: bool,
-    /// Whether all clocks agree. Otherwise they are up to a second apart.
-    pub has_exact_clocks: bool,
     /// Whether a script fails the victim over, as an operator would.
     pub has_planned_failover: bool,
     pub fault: Fault,
@@ -189,7 +187,6 @@ impl Scenario {
             lease: DEFAULT_LEASE,
             is_rehoming: false,
             has_grown: false,
-            has_exact_clocks: false,
             has_planned_failover: false,
             second_fault_at: None,
             victim: Node { region: rng.random_range(0..REGIONS.len()), machine: rng.random_range(0..NODES_PER_REGION) },
@@ -210,7 +207,6 @@ impl Scenario {
             far_region: rng.random_ratio(1, 3).then(|| rng.random_range(0..REGIONS.len())),
             // Nobody chooses its consistency, so it has to get the default.
             has_grown: rng.random_ratio(1, 3) && self.consistency == Consistency::Strong,
-            has_exact_clocks: rng.random(),
             ..self
         };
         // Rehoming is a default too.
@@ -280,11 +276,6 @@ impl Scenario {
         !self.is_ack_geo && self.fault.failover_within().is_some() && time >= self.fault_at
     }
 
-    /// Whether an error may be the known fault "Refused cache refill" of `docs/reference/known-issues.md`.
-    pub fn may_refuse_refill(&self, error: &str, time: Duration) -> bool {
-        !self.has_exact_clocks && self.outage_before(time).is_some() && error.contains("was destroyed")
-    }
-
     /// A region that the fault leaves alone, or the other end of a cut link.
     pub fn healthy_region(&self) -> usize {
         (self.victim.region + 1) % REGIONS.len()
@@ -301,7 +292,6 @@ impl fmt::Display for Scenario {
         )?;
         write!(f, ", lease {:?}{}", self.lease, if self.is_rehoming { ", rehoming" } else { "" })?;
         f.write_str(if self.has_grown { ", grown from one region" } else { "" })?;
-        f.write_str(if self.has_exact_clocks { ", exact clocks" } else { "" })?;
         self.far_region.map_or(Ok(()), |far| write!(f, ", {} is far", REGIONS[far]))?;
         self.second_fault_at.map_or(Ok(()), |at| write!(f, "; {} killed at {at:.2?}", self.second_victim()))
     }

@@ -261,14 +261,42 @@ async fn nor_does_a_page_that_begins_as_the_outage_ends() {
             let began = run.now();
             page.send(&format!("GET {key}")).await;
             (run.now() - began > Duration::from_millis(300)).then_some(())?;
-            // Two nodes' clocks, up to a second apart, decide whether the logout came after the read began.
-            run.until(began + seconds(1)).await;
             other.send(&format!("DEL {key}")).await;
             page.try_send(&save).await;
             Some(other.send(&format!("EXISTS {key}")).await == "1")
         };
         let undone = Vec::from_iter(join_all((0..60).map(is_undone)).await.into_iter().flatten());
         assert!(undone.len() > 10 && !undone.contains(&true), "{undone:?}");
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiting_saves_of_one_key_keep_their_order() {
+    cut_off(seconds(6), async |run| {
+        let user = async |key: u64| {
+            let pages = [(); 3].map(|()| User(run, Connection::to(run, run.scenario.victim)));
+            pages[0].send(&format!("SET {key} first EX 3600")).await;
+            let save = async |(number, page): (u64, &User<'_>)| {
+                run.until(run.scenario.fault_at + Duration::from_millis(3_500 + 7 * key + 613 * number)).await;
+                page.send(&format!("SET {key} page{number} EX 3600")).await
+            };
+            assert_eq!(join_all((0..).zip(&pages).map(save)).await, ["OK"; 3]);
+            pages[0].send(&format!("GET {key}")).await
+        };
+        assert_eq!(join_all((0..12).map(user)).await, ["page2"; 12]);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_script_takes_a_lock_that_was_released_meanwhile() {
+    cut_off(seconds(6), async |run| {
+        let (holder, next) = (User(run, Connection::new(run, run.scenario.healthy_region())), User::new(run));
+        next.send("SET lock holder EX 120").await;
+        run.until(run.scenario.fault_at + Duration::from_millis(3_400)).await;
+        let lock = "EVAL return(redis.call('exists',KEYS[1])<1)and(redis.call('setex',KEYS[1],120,'next')) 1 lock";
+        assert_eq!(join_all([holder.send("DEL lock"), next.send(lock)]).await, ["1", "OK"]);
     })
     .await;
 }

@@ -144,7 +144,6 @@ impl Regions {
                 old_stores: plan.migrates.then(|| migration.simulated()),
                 has_default_intervals: false,
                 has_large_log: false,
-                has_exact_clocks: false,
             };
             let shards = rng.random_range(1..=2);
             let seat = Seat {

@@ -23,7 +23,7 @@ impl Redis {
     /// Connects to a node; the connection ends with it.
     pub fn connect(running: &Running) -> Self {
         let address = SocketAddr::from(([127, 0, 0, 1], 6_379));
-        let server = Server::new(Arc::new(running.node.store.clone()), RespOptions::default(), address);
+        let server = Server::new(Arc::new(running.node.pipeline()), RespOptions::default(), address);
         let (stream, theirs) = tokio::io::duplex(ROOM_BYTES);
         let (client, serving) = server.connect(theirs, address, None);
         client.runs_in(running.life.spawn(serving).abort_handle());

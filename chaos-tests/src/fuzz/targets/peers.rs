@@ -190,6 +190,9 @@ fn take_append(mut body: Bytes) -> bool {
 fn take_batch(count: u32, body: Bytes) -> bool {
     let Ok(batch) = WriteBatch::received(FORMAT_VERSION, count, body) else { return false };
     let again = WriteBatch::new(&batch.commands());
-    assert!(encode(&again.commands()) == encode(&batch.commands()), "a batch is not read as it was written");
+    assert!(
+        encode(&again.commands().to_vec()) == encode(&batch.commands().to_vec()),
+        "a batch is not read as it was written"
+    );
     true
 }

@@ -109,7 +109,9 @@ impl Operator {
     async fn is_ordered_by(&self, region: RegionId, key: &Key) -> bool {
         let here = self.host.here();
         let answer = match self.host.router.get() {
-            Some(router) if region != here => router.regions.read(region, key.clone(), Projection::Summary).await,
+            Some(router) if region != here => {
+                router.regions.read(region, key.clone(), Projection::Summary, router.new_deadline()).await
+            }
             Some(_) | None => {
                 let query = Query::GetAtHome { key: key.clone(), projection: Projection::Summary };
                 self.store.read_one(None, query).await

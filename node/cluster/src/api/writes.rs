@@ -167,7 +167,7 @@ impl Api {
     ) -> Result<Outcome, Failure> {
         let made_at = made_at.unwrap_or_else(|| self.backend.now_ms());
         let request = request.map_or_else(Request::default, |request| scope.scoped(request, made_at));
-        let command = Command { request, key: key.clone(), rules, touched: None, op };
+        let command = Command { request, key: key.clone(), rules, touched: None, based_on: Vec::new(), op };
         match self.backend.write_one(command).await? {
             Outcome::Refused(refusal) => Err(refusal.into()),
             outcome => Ok(outcome),

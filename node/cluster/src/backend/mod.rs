@@ -3,8 +3,8 @@
 pub mod admit;
 pub mod asking;
 pub mod bulk;
+pub mod caller;
 pub mod end_cause;
-pub mod failover_wait;
 pub mod formats;
 pub mod json;
 pub mod moving;
@@ -19,6 +19,7 @@ pub mod user_sessions;
 use admit::Admission;
 use asking::{as_session, as_usage};
 use bulk::{BulkOperation, BulkOutcome};
+use caller::Caller;
 use end_cause::EndCause;
 use futures::future::{BoxFuture, FutureExt};
 use pauses::Pauses;
@@ -40,6 +41,7 @@ use std::{
 };
 use subscribers::Subscribers;
 use tokio::sync::broadcast;
+use tokio_util::sync::ReusableBoxFuture;
 use turn::Turn;
 
 /// Why a region could not answer in time. The write may or may not have happened, except where the variant says so.
@@ -292,6 +294,12 @@ pub const REQUEST_TIMEOUT: Duration = sojourn_core::timing::LEADER_SILENCE;
 /// One result for each request, in order.
 pub type Results<T> = Vec<Result<T, Unavailable>>;
 
+/// The requests or results of one call. Most calls have one, which takes no allocation.
+pub type Few<T> = smallvec::SmallVec<[T; 1]>;
+
+/// A read in flight. Its memory is used again for the next one.
+pub type Reading = ReusableBoxFuture<'static, Result<Answer, Unavailable>>;
+
 /// Receives the result at a position of a batch before the batch has ended.
 pub type Early<T> = Box<dyn Fn(usize, Result<T, Unavailable>) + Send + Sync>;
 
@@ -353,6 +361,21 @@ pub trait Backend: Send + Sync + 'static {
     /// As [`Self::read`], but the answers show all writes of a transaction or none.
     fn read_atomically(&self, reads: Vec<Read>) -> BoxFuture<'static, Results<Answer>> {
         self.read(reads)
+    }
+
+    /// Starts a single read in `call`.
+    fn read_in(&self, read: Read, call: &mut Reading) {
+        call.set(self.read_one(read.shard, read.query));
+    }
+
+    /// The same region for one connection's requests, if it treats them differently.
+    fn for_caller(&self, _caller: Caller) -> Option<Arc<dyn Backend>> {
+        None
+    }
+
+    /// That connection.
+    fn caller(&self) -> Option<&Caller> {
+        None
     }
 
     /// What this node's replica says about a key, if it has a record. It may be out of date.
@@ -525,6 +548,6 @@ pub trait Backend: Send + Sync + 'static {
 ///
 /// # Errors
 /// That of the request.
-pub fn only<T>(mut results: Vec<Result<T, Unavailable>>) -> Result<T, Unavailable> {
-    results.pop().unwrap_or(Err(Unavailable::Loading))
+pub fn only<T>(results: impl IntoIterator<Item = Result<T, Unavailable>>) -> Result<T, Unavailable> {
+    results.into_iter().last().unwrap_or(Err(Unavailable::Loading))
 }

@@ -118,7 +118,8 @@ impl<'a> Check<'a> {
     async fn are_areas_reachable(&self) -> bool {
         let answers = |primary: Option<RegionId>| async move {
             let Some(primary) = primary else { return false };
-            let probe = self.router.regions.read(primary, self.marker.clone(), Projection::Summary);
+            let probe =
+                self.router.regions.read(primary, self.marker.clone(), Projection::Summary, self.router.new_deadline());
             matches!(timeout(LOST_AFTER / 2, probe).await, Ok(Ok(_)))
         };
         join_all(self.primaries(&self.marker).map(answers)).await.into_iter().all(|answers| answers)
@@ -172,7 +173,12 @@ impl<'a> Check<'a> {
         let Some(key) = Key::new(namespace, &line.id).ok().filter(|key| !is_unique(key)) else { return Ok(()) };
         for primary in self.primaries(&key) {
             let primary = primary.ok_or(Unavailable::POSTPONED)?;
-            let theirs = match self.router.regions.read(primary, key.clone(), Projection::Summary).await? {
+            let theirs = match self
+                .router
+                .regions
+                .read(primary, key.clone(), Projection::Summary, self.router.new_deadline())
+                .await?
+            {
                 // The other area's user and labels must not be stored here.
                 Answer::Seen { view: Some(view), .. } if view.incarnation != line.view.incarnation => {
                     Side { owner: None, ..Side::summary(&view) }

@@ -3,9 +3,9 @@
 //! If several did so at once, they would only make each other start again. So at each node one at a time works on a session, and where
 //! nodes meet, the shard's leader has them [take turns](crate::pipeline::propose::turns). Nobody else waits for that: other writes go on.
 
-use crate::backend::{Backend, turn::Turn};
+use crate::backend::{Backend, caller::Delay, turn::Turn};
 use sojourn_consensus::trace::{Reason, waiting};
-use sojourn_core::{Key, Slot};
+use sojourn_core::{Key, Slot, lease::Connectivity};
 use std::time::Duration;
 use tokio::{
     sync::{Mutex, MutexGuard},
@@ -73,7 +73,16 @@ impl Queues {
         let needs_turn =
             backend.region().namespaces.get(&key.namespace()).is_some_and(|namespace| namespace.policy.ack_regions > 0);
         let queue = &self.0[usize::from(slot.number()) % QUEUES];
-        Place { backend, slot, needs_turn, in_vain_at: waiting(Reason::Turn, queue.lock()).await, turn: None }
+        let (is_free, in_vain_at) = match queue.try_lock() {
+            Ok(head) => (true, head),
+            Err(_taken) => (false, waiting(Reason::Turn, queue.lock()).await),
+        };
+        // Those ahead have waited for the region to reconnect.
+        if let Some(caller) = backend.caller().filter(|_| !is_free && backend.connectivity() != Connectivity::Connected)
+        {
+            caller.note_waiting(Delay::Queue);
+        }
+        Place { backend, slot, needs_turn, in_vain_at, turn: None }
     }
 }
 

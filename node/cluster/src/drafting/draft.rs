@@ -20,6 +20,8 @@ pub struct Draft {
     versions: BTreeMap<Key, Option<Version>>,
     /// Those that were used.
     used: BTreeSet<Key>,
+    /// Those of which a script has asked whether they exist.
+    checked: BTreeSet<Key>,
     steps: Vec<(Key, Op)>,
     /// Whether a delete is written even if it finds nothing: a silent region may have the session, or lack an earlier attempt.
     pub keeps_deletes: bool,
@@ -43,6 +45,7 @@ impl Draft {
             now,
             versions: BTreeMap::new(),
             used: BTreeSet::new(),
+            checked: BTreeSet::new(),
             steps: Vec::new(),
             keeps_deletes: false,
         }
@@ -83,8 +86,19 @@ impl Draft {
         self.steps.len()
     }
 
+    /// Notes that a script asks whether a key exists. If it goes on to create it, it means `SET NX`, and takes a lock or fills a cache.
+    pub fn note_checked(&mut self, key: &Key) {
+        self.checked.insert(key.clone());
+    }
+
     /// Changes sessions that are here.
-    pub fn write(&mut self, command: Command) -> Outcome {
+    pub fn write(&mut self, mut command: Command) -> Outcome {
+        if let Op::Set { condition: condition @ Condition::Always, .. } = &mut command.op
+            && self.checked.contains(&command.key)
+            && self.session(&command.key).is_none()
+        {
+            *condition = Condition::IfAbsent;
+        }
         let mut keys = Vec::new();
         command.push_keys(&mut keys);
         self.used.extend(keys.into_iter().cloned());

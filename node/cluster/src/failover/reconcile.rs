@@ -110,7 +110,9 @@ impl Driver {
         orphans: &mut Tally,
     ) -> Result<Vec<Command>, Undone> {
         let mut left = Vec::new();
-        for (orphan, outcome) in commands.clone().into_iter().zip(self.host.remote()?.write(acting, commands).await) {
+        for (orphan, outcome) in commands.clone().into_iter().zip(
+            self.host.remote()?.write(acting, commands, crate::routing::Deadline::of_attempt(&self.host.env)).await,
+        ) {
             match outcome? {
                 Outcome::Settled(tally) => add(orphans, tally),
                 Outcome::Refused(_) => left.push(orphan),

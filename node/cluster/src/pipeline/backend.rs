@@ -2,17 +2,19 @@
 
 use super::{Pipeline, encode::Known, end_cause, reply::Reply};
 use crate::backend::{
-    Backend, Early, Hint, Read, Results, Topology, Unavailable,
+    Backend, Early, Few, Hint, Read, Reading, Results, Topology, Unavailable,
     admit::Admission,
     bulk::{BulkOperation, BulkOutcome},
+    caller::Caller,
     end_cause::EndCause,
+    only,
     pauses::Pauses,
     programs::Interpreter,
     subscribers::Subscribers,
     turn::Turn,
 };
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt};
 use sojourn_consensus::shard::Notice;
 use sojourn_core::{
     Answer, Command, Fields, Key, Kind, Life, NamespaceId, Outcome, RegionId, ShardId, Slot, Stamp,
@@ -36,15 +38,27 @@ impl Backend for Pipeline {
     }
 
     fn read(&self, reads: Vec<Read>) -> BoxFuture<'static, Results<Answer>> {
-        Box::pin(self.clone().run_reads(reads, false, None))
+        Box::pin(self.clone().run_reads(reads.into(), false, None).map(Few::into_vec))
     }
 
     fn read_reporting(&self, reads: Vec<Read>, early: Early<Answer>) -> BoxFuture<'static, Results<Answer>> {
-        Box::pin(self.clone().run_reads(reads, false, Some(early)))
+        Box::pin(self.clone().run_reads(reads.into(), false, Some(early)).map(Few::into_vec))
     }
 
     fn read_atomically(&self, reads: Vec<Read>) -> BoxFuture<'static, Results<Answer>> {
-        Box::pin(self.clone().run_reads(reads, true, None))
+        Box::pin(self.clone().run_reads(reads.into(), true, None).map(Few::into_vec))
+    }
+
+    fn read_in(&self, read: Read, call: &mut Reading) {
+        call.set(self.clone().run_reads(Few::from([read]), false, None).map(only));
+    }
+
+    fn for_caller(&self, caller: Caller) -> Option<Arc<dyn Backend>> {
+        Some(Arc::new(Self { caller: Some(caller), ..self.clone() }))
+    }
+
+    fn caller(&self) -> Option<&Caller> {
+        self.caller.as_ref()
     }
 
     fn hint(&self, key: &Key) -> Option<Hint> {
@@ -126,7 +140,7 @@ impl Backend for Pipeline {
         region: RegionId,
         operation: BulkOperation,
     ) -> BoxFuture<'static, Result<BulkOutcome, Unavailable>> {
-        let Self { codec, observer } = self.clone();
+        let Self { codec, observer, .. } = self.clone();
         Box::pin(async move {
             let mut reply = Reply::to_bulk(observer.as_deref(), &operation.op);
             let done = codec.store.run_bulk_at(region, operation).await;

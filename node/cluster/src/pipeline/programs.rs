@@ -6,6 +6,7 @@
 
 use super::{
     Pipeline,
+    context::Context,
     encode::{Known, writes::may_be_stored},
 };
 use crate::{
@@ -92,7 +93,7 @@ impl Run<'_> {
     }
 
     async fn attempt(&self) -> Result<Attempt<Outcome>, Unavailable> {
-        let (Command { key, rules, request, .. }, codec) = (self.command, &self.pipeline.codec);
+        let (Command { key, rules, request, based_on, .. }, codec) = (self.command, &self.pipeline.codec);
         let (sessions, tombstones) = self.read().await?;
         let mut watched =
             Vec::from_iter(sessions.iter().map(|(key, view)| (key.clone(), view.as_ref().map(|view| view.version))));
@@ -112,7 +113,7 @@ impl Run<'_> {
         if let Op::Exec { steps, .. } | Op::Prepared { steps, .. } = &mut write.op {
             steps.insert(0, (key.clone(), Op::Remember { outcome: Box::new(reply.clone()) }));
         }
-        let mut logged = match self.log(Command { request: *request, ..write }).await? {
+        let mut logged = match self.log(Command { request: *request, based_on: based_on.clone(), ..write }).await? {
             Outcome::Many(logged) if !logged.is_empty() => logged,
             Outcome::Nothing => return Ok(Attempt::InVain),
             Outcome::Refused(refusal @ (Refusal::Unprepared | Refusal::UsedBefore { .. })) => {
@@ -186,7 +187,9 @@ impl Run<'_> {
 
     async fn log(&self, write: Command) -> Result<Outcome, Unavailable> {
         let commands = std::iter::once(write).chain(self.probes.iter().cloned()).collect();
-        let written = self.pipeline.codec.store.write_within(ForwardScope::For(self.caller), commands).await;
+        let context =
+            Context::new(&self.pipeline.codec.store.host, ForwardScope::For(self.caller), self.pipeline.deadline);
+        let written = self.pipeline.codec.store.route.write(&context, commands, None).await;
         let mut outcomes = written.into_iter().collect::<Result<Vec<_>, _>>()?.into_iter();
         let outcome = outcomes.next().ok_or(Unavailable::Loading)?;
         for (latest, probed) in self.probed.lock().iter_mut().zip(outcomes) {

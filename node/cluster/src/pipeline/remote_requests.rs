@@ -1,9 +1,11 @@
 //! Answers the requests for sessions that other regions forward to this one.
 
-use super::{migration::MigrationRouter, route::backpressure::COMMANDS_UNDER_WAY_MAX, store::Store};
+use super::{
+    Pipeline, context::Context, migration::MigrationRouter, route::backpressure::COMMANDS_UNDER_WAY_MAX, store::Store,
+};
 use crate::{
     backend::{Backend, Read, Results, Unavailable, moving::migration_of, only},
-    routing::ForwardScope,
+    routing::{Deadline, ForwardScope},
     rpc::{
         Handlers, Responder,
         encoding::{Fallible, Versioned},
@@ -62,6 +64,7 @@ impl RemoteRequests {
         region: RegionId,
         (key, projection): (Key, Projection),
         purpose: ReadPurpose,
+        deadline: Option<Deadline>,
     ) -> BoxFuture<'static, Results<Answer>> {
         self.note_use(region, &key);
         let read = |query| vec![Read { shard: None, query }];
@@ -69,17 +72,15 @@ impl RemoteRequests {
             || !migration_of(&self.store.region(), &key).is_some_and(Migration::has_only_migrated_sessions);
         match purpose {
             ReadPurpose::Lease(intent) if self.store.host.router.get().is_some_and(|router| router.reserves(&key)) => {
-                let (route, lookup) =
-                    (self.store.route.clone(), Query::GetLeased { key, projection, by: region, intent });
-                Box::pin(async move { route.read_coalesced(read(lookup), false, None).await })
+                self.store.read_by(deadline, read(Query::GetLeased { key, projection, by: region, intent }))
             }
             ReadPurpose::Record | ReadPurpose::Lease(_) if self.store.migration.is_migrated_by(region, &key) => {
-                self.store.read_directly(read(Query::GetAtHome { key, projection }))
+                self.store.read_by(deadline, read(Query::GetAtHome { key, projection }))
             }
             ReadPurpose::Migrating if may_be_anywhere() => {
-                self.store.read(read(Query::GetSince { key, projection, token: None }))
+                self.store.read_anywhere_by(deadline, read(Query::GetSince { key, projection, token: None }))
             }
-            _for_a_client => self.store.read(read(Query::GetAtHome { key, projection })),
+            _for_a_client => self.store.read_anywhere_by(deadline, read(Query::GetAtHome { key, projection })),
         }
     }
 
@@ -122,21 +123,24 @@ impl RemoteRequests {
         self.note_writes(region, &commands);
         let migration = self.store.migration.clone();
         let is_program = matches!(commands.first(), Some(Command { op: Op::Run { .. }, .. }));
-        let pipeline = is_program.then(|| self.store.route.codec.upgrade().map(super::Pipeline::new)).flatten();
-        self.store.propose.forwarded.push(reply.raw.served("write").run(reply.deadline().scope(async move {
+        let host = &self.store.host;
+        let context = Context::new(host, ForwardScope::For(region), Some(reply.deadline(&host.env)));
+        let codec = is_program.then(|| self.store.route.codec.upgrade()).flatten();
+        let pipeline = codec.map(|codec| Pipeline::within(codec, &context));
+        self.store.propose.forwarded.push(reply.raw.served("write").run(async move {
             let written = if let Some(pipeline) = pipeline {
                 Box::pin(pipeline.run_programs(region, commands)).await
             } else if is_migrating {
-                Box::pin(migration.write_for(region, commands)).await
+                Box::pin(migration.write_for(&context, commands)).await
             } else {
-                migration.route_writes(ForwardScope::For(region), commands).await
+                migration.route_writes(&context, commands).await
             };
             if !written.is_empty() && written.iter().all(is_for_another_node) {
                 return reply.refuse(STARTS_OR_STOPS);
             }
             let told: Vec<_> = written.into_iter().map(WireResult).collect();
             reply.send(&told);
-        })));
+        }));
     }
 
     fn read(
@@ -149,7 +153,8 @@ impl RemoteRequests {
             return reply.refuse(ISOLATED);
         }
         let region = reply.region();
-        let read = reply.deadline().scope(self.read_for(region, (key.clone(), projection), purpose));
+        let read =
+            self.read_for(region, (key.clone(), projection), purpose, Some(reply.deadline(&self.store.host.env)));
         let (requests, served) = (self.clone(), reply.raw.served("read"));
         self.store.propose.forwarded.push(served.run(async move {
             let answer = only(read.await).map(|answer| requests.shown_to(region, &key, answer));

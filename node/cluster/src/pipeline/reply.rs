@@ -4,7 +4,7 @@ use super::{
     encode::{Codec, Known},
     store::Store,
 };
-use crate::backend::{Backend, Read, Results, Unavailable};
+use crate::backend::{Backend, Few, Read, Results, Unavailable};
 use sojourn_core::{
     Answer, Command, Key, NamespaceId, Op, Outcome, Projection, Query, Refusal, policy::Stay, stored_form::is_stored,
 };
@@ -55,12 +55,12 @@ struct Asked {
 
 /// The state of the reply stage, for one batch. Dropping it unfinished means that the client has given up.
 pub(super) struct Reply<'a> {
-    asked: Vec<Asked>,
+    asked: Few<Asked>,
     observed: Option<(&'a dyn Observer, Instant)>,
 }
 
 impl<'a> Reply<'a> {
-    fn new(observer: Option<&'a dyn Observer>, asked: Vec<Asked>) -> Self {
+    fn new(observer: Option<&'a dyn Observer>, asked: Few<Asked>) -> Self {
         Self { asked, observed: observer.map(|observer| (observer, Instant::now())) }
     }
 
@@ -86,7 +86,7 @@ impl<'a> Reply<'a> {
     }
 
     pub fn to_bulk(observer: Option<&'a dyn Observer>, op: &Op) -> Self {
-        Self::new(observer, vec![Asked { kind: kind_of_op(op), key: None, steps: Vec::new() }])
+        Self::new(observer, Few::from([Asked { kind: kind_of_op(op), key: None, steps: Vec::new() }]))
     }
 
     /// Decodes the results from position `first` on.
@@ -100,7 +100,7 @@ impl<'a> Reply<'a> {
         outcomes.into_iter().zip(&self.asked[first..]).map(decode).collect()
     }
 
-    pub fn decode_answers(&self, codec: &Codec, first: usize, mut answers: Results<Answer>) -> Results<Answer> {
+    pub fn decode_answers(&self, codec: &Codec, first: usize, answers: &mut [Result<Answer, Unavailable>]) {
         let known = LazyCell::new(|| Known::of(codec));
         for (result, asked) in answers.iter_mut().zip(&self.asked[first..]) {
             if let (Ok(answer), Some(key)) = (&mut *result, &asked.key)
@@ -110,7 +110,6 @@ impl<'a> Reply<'a> {
                 *result = forms.open_answer(key, std::mem::replace(answer, Answer::Record(None))).map_err(Into::into);
             }
         }
-        answers
     }
 
     /// Reports the results.

@@ -19,7 +19,7 @@ use crate::{
     },
     host::Host,
     metadata::Metadata,
-    routing::{ForwardScope, ShardWriter},
+    routing::{Deadline, ForwardScope, ShardWriter},
     rpc::{Handlers, local},
 };
 use bytes::Bytes;
@@ -76,13 +76,28 @@ impl Store {
 
     /// Enters the pipeline at the route stage, so a migration's old store has no say. See [`ForwardScope`].
     pub fn write_within(&self, scope: ForwardScope, commands: Vec<Command>) -> BoxFuture<'static, Results<Outcome>> {
-        self.route.clone().write_within(scope, commands)
+        self.route.clone().write_within(scope, commands, None)
     }
 
     /// The same for reads.
     pub fn read_directly(&self, reads: Vec<Read>) -> BoxFuture<'static, Results<Answer>> {
+        self.read_by(None, reads)
+    }
+
+    /// The same, as steps of a request with this `deadline`.
+    pub(super) fn read_by(&self, deadline: Option<Deadline>, reads: Vec<Read>) -> BoxFuture<'static, Results<Answer>> {
         let route = self.route.clone();
-        Box::pin(async move { route.read(reads).await })
+        Box::pin(async move { route.read(&route.context(deadline), reads.into(), false, None).await.into_vec() })
+    }
+
+    /// As [`Backend::read`], likewise.
+    pub(super) fn read_anywhere_by(
+        &self,
+        deadline: Option<Deadline>,
+        reads: Vec<Read>,
+    ) -> BoxFuture<'static, Results<Answer>> {
+        let (migration, route) = (self.migration.clone(), self.route.clone());
+        Box::pin(async move { migration.route_reads(&route.context(deadline), reads).await })
     }
 
     /// Runs the operation on every shard of this region, and repeats it until there is nothing left to end.
@@ -128,13 +143,12 @@ impl Store {
 
 impl Backend for Store {
     fn write(&self, commands: Vec<Command>) -> BoxFuture<'static, Vec<Result<Outcome, Unavailable>>> {
-        let migration = self.migration.clone();
-        Box::pin(async move { migration.route_writes(ForwardScope::World, commands).await })
+        let (migration, route) = (self.migration.clone(), self.route.clone());
+        Box::pin(async move { migration.route_writes(&route.context(None), commands).await })
     }
 
     fn read(&self, reads: Vec<Read>) -> BoxFuture<'static, Vec<Result<Answer, Unavailable>>> {
-        let migration = self.migration.clone();
-        Box::pin(async move { migration.route_reads(reads).await })
+        self.read_anywhere_by(None, reads)
     }
 
     fn turn(&self, slot: Slot, is_contended: bool) -> BoxFuture<'static, Option<Turn>> {

@@ -7,8 +7,7 @@
 //! anew, and finds the sessions that are left.
 
 use crate::{
-    backend::moving::pins_homes, host::Host, pipeline::propose::ShardLeader, routing::SessionRouter, rpc::Deadline,
-    shards::Shard,
+    backend::moving::pins_homes, host::Host, pipeline::propose::ShardLeader, routing::SessionRouter, shards::Shard,
 };
 use sojourn_consensus::shard::{WriteBatch, WriteError};
 use sojourn_core::{Command, Key, Op, Outcome, Refusal, RegionId, control::ControlState, region_drain::destination};
@@ -73,7 +72,7 @@ impl RegionDrain {
             }
         }
         router.start_move_commits(held);
-        let deadline = Deadline::after(ARRIVE_MAX);
+        let deadline = router.new_deadline().ending_in(ARRIVE_MAX);
         for (to, key) in last {
             router.wait_for_arrival(held, to, &key, deadline).await?;
         }

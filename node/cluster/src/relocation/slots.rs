@@ -15,7 +15,6 @@ use crate::{
     metadata::Metadata,
     pipeline::route::ShardRouter,
     routing::ForwardScope,
-    rpc::request_age::RequestAge,
 };
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{
@@ -330,8 +329,7 @@ impl SlotMover<'_> {
     }
 
     async fn write(&self, shard: ShardId, commands: Vec<Command>) -> Result<Vec<Outcome>, Postponed> {
-        let age = RequestAge::new(&self.host.env);
-        Ok(self.route.write_named(shard, ForwardScope::Region, &commands, &age).await?)
+        Ok(self.route.write_shard(shard, ForwardScope::Region, &commands, |_| Ok(())).await?)
     }
 
     /// The state of the slots in a shard, and a digest of the home regions for which the shard may write.

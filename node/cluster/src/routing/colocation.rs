@@ -35,6 +35,7 @@ impl SessionRouter {
         held: &Shard,
         command: &mut Command,
         mut primaries: Primaries,
+        deadline: Deadline,
     ) -> Result<Result<RegionId, Refusal>, WriteError> {
         let (residency, namespace) = (held.group.machine().residency(), command.key.namespace());
         // Regions that each pull the keys to themselves would swap them for ever, so rivals agree on the lowest number.
@@ -46,7 +47,7 @@ impl SessionRouter {
         let mut to = own.or(primaries.values().min()).copied().unwrap_or(self.here);
         // The region of a session that cannot leave its area.
         let mut pinned = None;
-        let (last_start, mut is_first) = (Deadline::of_attempt().before(timing::MOVE), true);
+        let (last_start, mut is_first) = (deadline.before(timing::MOVE), true);
         loop {
             let away =
                 Vec::from_iter(primaries.iter().filter(|(_, at)| **at != to).map(|(key, at)| (key.clone(), *at)));
@@ -58,8 +59,9 @@ impl SessionRouter {
             let watched = command.op.watched_mut();
             let version_of =
                 |key: &Key| watched.iter().find(|(other, _)| other == key).and_then(|(_, version)| *version);
-            let moves =
-                Vec::from_iter(away.iter().map(|(key, at)| self.move_key(held, key, (*at, to), version_of(key))));
+            let moves = Vec::from_iter(
+                away.iter().map(|(key, at)| self.move_key(held, key, (*at, to), version_of(key), deadline)),
+            );
             let (moves, was_pinned, mut in_use) = (try_join_all(moves).await?, pinned.is_some(), None);
             for ((key, at), moved) in away.into_iter().zip(moves) {
                 match moved {
@@ -91,6 +93,7 @@ impl SessionRouter {
         key: &Key,
         (from, to): (RegionId, RegionId),
         mut watched: Option<Version>,
+        deadline: Deadline,
     ) -> Result<Moved, WriteError> {
         let known = held.group.machine().record(key);
         let mut has_ended = known.as_ref().is_some_and(|record| record.life != Life::Live);
@@ -100,9 +103,9 @@ impl SessionRouter {
                 Some(version) => Op::ReleaseIf { to, version },
                 None => Op::Release { to, leaves_area: false },
             };
-            match self.begin_move(key, from, op).await? {
+            match self.begin_move(key, from, op, deadline).await? {
                 Outcome::Written { version, .. } => {
-                    return self.arrive(held, key, to, watched.map(|_| version.moved())).await;
+                    return self.arrive(held, key, to, watched.map(|_| version.moved()), deadline).await;
                 }
                 Outcome::Count(_changed) => watched = None,
                 Outcome::Refused(Refusal::Gone) => has_ended = true,
@@ -110,16 +113,24 @@ impl SessionRouter {
                 // With a tombstone that its primary has collected already, this region would refuse the command.
                 Outcome::Refused(Refusal::Missing) if known.is_none() => return Ok(Moved::Missing),
                 Outcome::Refused(refusal) => return Ok(Moved::Refused(refusal)),
-                _moved_or_there => return self.arrive(held, key, to, None).await,
+                _moved_or_there => return self.arrive(held, key, to, None, deadline).await,
             }
         }
         Ok(Moved::Refused(Refusal::Busy))
     }
 
     /// Has the primary of a key, which is probably `from`, apply an operation that moves it.
-    pub(super) async fn begin_move(&self, key: &Key, from: RegionId, op: Op) -> Result<Outcome, WriteError> {
+    pub(super) async fn begin_move(
+        &self,
+        key: &Key,
+        from: RegionId,
+        op: Op,
+        deadline: Deadline,
+    ) -> Result<Outcome, WriteError> {
         let writer = self.writer.upgrade().ok_or(WriteError::Stopped)?;
-        let moved = only(writer.write_within(ForwardScope::World, vec![Command::internal(key.clone(), op)]).await);
+        let moved = only(
+            writer.write_within(ForwardScope::World, vec![Command::internal(key.clone(), op)], Some(deadline)).await,
+        );
         moved.map_err(|error| not_proposed(error.region().unwrap_or(from), &error))
     }
 
@@ -130,11 +141,12 @@ impl SessionRouter {
         key: &Key,
         to: RegionId,
         version: Option<Version>,
+        deadline: Deadline,
     ) -> Result<Moved, WriteError> {
         if to == self.here {
             self.wait_locally(held, key, timing::HICCUP).await;
         }
-        let region = self.wait_for_arrival(held, to, key, Deadline::of_attempt()).await?;
+        let region = self.wait_for_arrival(held, to, key, deadline).await?;
         // The local replica may still show the old primary.
         held.updated_staleness()
             .filter(|_| region != self.here)

@@ -60,8 +60,8 @@ async fn touch_at_primary(router: &SessionRouter, held: &Shard, mut command: Com
         command.op = Op::LateTouch { timeout_ms: unsent.timeout_ms, age_ms: millis(unsent.at.elapsed()) };
     }
     let touched = match (router.place(held, &command.key), router.writer.upgrade()) {
-        (OrderedBy::Away(region), _) => router.regions.write(region, vec![command]),
-        (_moved, Some(writer)) => writer.write_within(ForwardScope::World, vec![command]),
+        (OrderedBy::Away(region), _) => router.regions.write(region, vec![command], router.new_deadline()),
+        (_moved, Some(writer)) => writer.write_within(ForwardScope::World, vec![command], None),
         (_moved, None) => return false,
     };
     matches!(only(touched.await), Ok(Outcome::Written { .. } | Outcome::Refused(Refusal::Gone)))

@@ -71,7 +71,7 @@ async fn send_off(writer: Weak<dyn ShardWriter>, key: Key, to: RegionId) {
         tokio::time::sleep(TRY_PAUSE).await;
         let Some(writer) = writer.upgrade() else { return };
         let release = Command::internal(key.clone(), Op::Release { to, leaves_area: false });
-        match only(writer.write_within(ForwardScope::Region, vec![release]).await) {
+        match only(writer.write_within(ForwardScope::Region, vec![release], None).await) {
             Ok(Outcome::Refused(Refusal::Busy)) | Err(_) => {}
             Ok(_done_or_elsewhere) => return,
         }

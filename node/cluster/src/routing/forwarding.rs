@@ -3,10 +3,7 @@
 //! A region that forwards a logout could itself take over. So it waits for its own replica, which saves the primary a round trip.
 
 use super::{LeaderView, confirmations::each_affected, not_proposed, waits::WaitReason};
-use crate::{
-    rpc::request_age::RequestAge,
-    shards::geo_acks::{WAIT_MAX, while_leading},
-};
+use crate::shards::geo_acks::{WAIT_MAX, while_leading};
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{Bug, Command, Key, Op, Outcome, RegionId, Token, request_routing::may_log_out};
 use std::{collections::BTreeSet, pin::pin};
@@ -16,12 +13,11 @@ pub(super) async fn forward(
     view: &LeaderView<'_>,
     primary: RegionId,
     commands: &[Command],
-    age: &RequestAge,
 ) -> Result<Vec<Outcome>, WriteError> {
     let LeaderView { router, held, .. } = view;
     until_leased(view).await?;
     router.reconcile_keys(held, &Vec::from_iter(commands.iter().flat_map(Command::keys))).await?;
-    if !age.may_be_sent() {
+    if !view.deadline.allows_write(&router.env) {
         return Err(WriteError::NotLeader);
     }
     router.waits.count(WaitReason::RemoteWrite);
@@ -29,7 +25,7 @@ pub(super) async fn forward(
     let was_found = |key| (key, copies.as_ref().is_some_and(|copies| copies.found_lately(key) == Some(primary)));
     let keys = Vec::from_iter(commands.iter().flat_map(Command::keys).map(was_found));
     let probes = logout_probes(view, primary, commands);
-    let written = router.regions.write(primary, [commands, &probes].concat()).await;
+    let written = router.regions.write(primary, [commands, &probes].concat(), view.deadline).await;
     // Whatever the answers are, the writes may have been applied. The primary counts on these leases being given up.
     let copies = held.updated_staleness().filter(|_| !router.plants.has(Bug::ForwardedWritesForgotten));
     for (key, was_found) in keys {

@@ -65,7 +65,7 @@ impl SessionRouter {
     /// Waits up to `time` for a key that is moving to this region. Asking its old primary would take a round trip each time.
     pub(super) async fn wait_locally(&self, held: &Shard, key: &Key, time: Duration) {
         let has_arrived = |state: &State| state.record(key).is_some_and(|record| state.orders(key, &record));
-        let deadline = Deadline::after(time);
+        let deadline = self.new_deadline().ending_in(time);
         while !held.group.machine().audit(has_arrived) && !self.has_passed(deadline) {
             sleep(ASK_PAUSE).await;
         }
@@ -87,7 +87,7 @@ impl SessionRouter {
         loop {
             let travelled = held.group.machine().record(key).map_or(0, |record| record.version.home_epoch);
             let region = self.target(held, home, key)?;
-            match self.said(held, region, key).await {
+            match self.said(held, region, key, deadline).await {
                 HomeClaim::Mine => {
                     self.in_transit.note(key, travelled);
                     return Ok(region);
@@ -108,7 +108,7 @@ impl SessionRouter {
         }
     }
 
-    async fn said(&self, held: &Shard, region: RegionId, key: &Key) -> HomeClaim {
+    async fn said(&self, held: &Shard, region: RegionId, key: &Key, deadline: Deadline) -> HomeClaim {
         if region == self.here {
             let sessions = held.group.machine();
             return match sessions.record(key) {
@@ -117,7 +117,7 @@ impl SessionRouter {
                 None => HomeClaim::Nothing,
             };
         }
-        match self.regions.read(region, key.clone(), Projection::Summary).await {
+        match self.regions.read(region, key.clone(), Projection::Summary, deadline).await {
             Ok(Answer::Seen { token: Some(_), .. } | Answer::Withheld(_)) => HomeClaim::Mine,
             Ok(Answer::Elsewhere(other) | Answer::EndedElsewhere(other)) => HomeClaim::Of(other),
             Ok(_) | Err(_) => HomeClaim::Nothing,

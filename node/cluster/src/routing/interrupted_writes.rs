@@ -3,7 +3,7 @@
 //! Reconciliation takes the write to the successor, but not its request id, so sending it there would apply it twice. This shard
 //! still has its outcome, which holds unless the successor has written the same keys meanwhile.
 
-use super::{SessionRouter, lookups::token_of, not_proposed};
+use super::{Deadline, SessionRouter, lookups::token_of, not_proposed};
 use crate::shards::Shard;
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{Answer, Command, Key, Op, Outcome, Projection, RegionId};
@@ -24,16 +24,21 @@ impl SessionRouter {
     }
 
     /// Reconciles such a write, and returns whether it has certainly taken effect at the successor.
-    pub(crate) async fn complete_write(&self, held: &Shard, command: &Command) -> Result<bool, WriteError> {
+    pub(crate) async fn complete_write(
+        &self,
+        held: &Shard,
+        command: &Command,
+        deadline: Deadline,
+    ) -> Result<bool, WriteError> {
         for key in command.keys() {
-            if !self.has_survived(held, key, &command.op).await? {
+            if !self.has_survived(held, key, &command.op, deadline).await? {
                 return Ok(false);
             }
         }
         Ok(true)
     }
 
-    async fn has_survived(&self, held: &Shard, key: &Key, op: &Op) -> Result<bool, WriteError> {
+    async fn has_survived(&self, held: &Shard, key: &Key, op: &Op, deadline: Deadline) -> Result<bool, WriteError> {
         let (id, world) = (self.home_of(held, key), self.world.borrow().clone());
         let home = world.as_ref().and_then(|world| world.regions.get(&id));
         let Some((home, primary)) = home.and_then(|home| Some((home, home.acting(key.slot())?))) else {
@@ -41,7 +46,7 @@ impl SessionRouter {
         };
         self.reconcile_keys(held, &[key]).await?;
         // The read also waits for what a write would: the recall of read leases, and the namespace's `ack`.
-        let answer = self.regions.read(primary, key.clone(), Projection::Summary).await;
+        let answer = self.regions.read(primary, key.clone(), Projection::Summary, deadline).await;
         let answer = answer.map_err(|error| not_proposed(primary, &error))?;
         held.updated_staleness().iter().for_each(|copies| copies.note_remote_session(key, primary));
         let Some(current) = token_of(&answer) else {

@@ -51,30 +51,20 @@ pub(crate) fn write(
     held: &Arc<Shard>,
     batch: WriteBatch,
     caller: Option<RegionId>,
-) -> BoxFuture<'static, Result<Vec<Outcome>, WriteError>> {
-    write_decoded(router, held, (batch, None), caller)
-}
-
-/// The same for a caller that may have the commands of the batch already.
-pub(crate) fn write_decoded(
-    router: &Arc<SessionRouter>,
-    held: &Arc<Shard>,
-    (batch, commands): (WriteBatch, Option<Vec<Command>>),
-    caller: Option<RegionId>,
+    deadline: Deadline,
 ) -> BoxFuture<'static, Result<Vec<Outcome>, WriteError>> {
     let region = router.agreed.machine().now();
     let is_coordinated = |key| consistency(&region, key) != Consistency::Bounded || router.reserves_by(&region, key);
     if !batch.needs_lease() || !batch.keys().iter().any(is_coordinated) {
         return held.write(&region, batch).boxed();
     }
-    let commands = commands.unwrap_or_else(|| batch.commands());
-    let attempt = LeaderView::new(router, held).and_then(|view| attempt(&view, &batch, commands));
+    let attempt = LeaderView::new(router, held, deadline).and_then(|view| attempt(&view, &batch));
     let (router, held) = (router.clone(), held.clone());
     Box::pin(async move {
         let applied = match attempt? {
             Attempt::Queued(applied) => applied.await?,
             Attempt::Blocked(obstacles) => {
-                Box::pin(clear_and_write(&router, &held, batch.commands(), obstacles)).await?
+                Box::pin(clear_and_write(&router, &held, &batch.commands(), obstacles, deadline)).await?
             }
         };
         if batch.clears() {
@@ -101,8 +91,9 @@ pub(crate) fn is_immediate(view: &LeaderView<'_>, command: &Command) -> bool {
     is_free == Ok(true)
 }
 
-fn attempt(view: &LeaderView<'_>, batch: &WriteBatch, commands: Vec<Command>) -> Result<Attempt, WriteError> {
-    let (router, held) = (view.router.clone(), view.held.clone());
+fn attempt(view: &LeaderView<'_>, batch: &WriteBatch) -> Result<Attempt, WriteError> {
+    let (router, held, deadline) = (view.router.clone(), view.held.clone(), view.deadline);
+    let commands = batch.commands();
     let needs = needs(view, &commands);
     if let Some(outcomes) = refusals(view, &commands, &needs) {
         return Ok(Attempt::Queued(ready(Ok(Applied { outcomes, ..Applied::default() })).boxed()));
@@ -144,7 +135,7 @@ fn attempt(view: &LeaderView<'_>, batch: &WriteBatch, commands: Vec<Command>) ->
             needs.keys().for_each(|key| table.set_proposed(key, false));
             transactions.iter().for_each(|keys| table.end_transaction(keys, router.leases.now_ms()));
         }
-        let ((index, mut outcomes), view) = (logged?, LeaderView::new(&router, &held)?);
+        let ((index, mut outcomes), view) = (logged?, LeaderView::new(&router, &held, deadline)?);
         let mut awaited = view.logouts_of(&commands, (&before, &retries), (index, &mut outcomes));
         match (by_policy, index.filter(|_| may_have_written(&outcomes))) {
             (Some(wanted), Some(index)) => awaited.push((wanted, index)),
@@ -234,13 +225,14 @@ impl Drop for Waiting<'_> {
 async fn clear_and_write(
     router: &Arc<SessionRouter>,
     held: &Arc<Shard>,
-    commands: Vec<Command>,
+    commands: &[Command],
     mut obstacles: Obstacles,
+    deadline: Deadline,
 ) -> Result<Applied, WriteError> {
     router.waits.count(WaitReason::Reservation);
     let waiting = Waiting(&router.shard_leases(held).table, obstacles.iter().map(|(key, _)| key.clone()).collect());
     waiting.1.iter().for_each(|key| waiting.0.lock().set_waiting(key, true));
-    let (deadline, mut found) = (Deadline::of_attempt(), BTreeMap::new());
+    let mut found = BTreeMap::new();
     let primary_of = |command: &Command, found: &BTreeMap<Key, RegionId>| {
         command.keys().into_iter().find_map(|key| found.get(key).copied())
     };
@@ -249,7 +241,7 @@ async fn clear_and_write(
         |key: &Key| router.minted_in(key).and_then(|home| router.acting(home, key)) == Some(router.here);
     let minted = Vec::from_iter(waiting.1.iter().filter(|key| is_served_here(key)).cloned());
     let mut applied = loop {
-        let failure = clear(router, held, obstacles, &mut found).await;
+        let failure = clear(router, held, obstacles, &mut found, deadline).await;
         if !minted.iter().all(is_served_here) {
             return Err(WriteError::NotLeader);
         }
@@ -257,7 +249,7 @@ async fn clear_and_write(
         if local.is_empty() {
             break Applied::default();
         }
-        obstacles = match attempt(&LeaderView::new(router, held)?, &WriteBatch::new(&local), local)? {
+        obstacles = match attempt(&LeaderView::new(router, held, deadline)?, &WriteBatch::sharing(local.into()))? {
             Attempt::Queued(applied) => {
                 drop(waiting);
                 break applied.await?;
@@ -282,13 +274,19 @@ async fn clear(
     held: &Shard,
     obstacles: Obstacles,
     found: &mut BTreeMap<Key, RegionId>,
+    deadline: Deadline,
 ) -> Option<WriteError> {
     let (mut recalls, mut rounds, mut failure) = (BTreeSet::new(), Vec::new(), None);
     for (key, obstacle) in obstacles {
         match obstacle {
             Obstacle::Recall(leases) => recalls.extend(leases),
             Obstacle::Reserve => rounds.push(async move {
-                (router.ask_everywhere(held, (&key, &Projection::Summary), false, Some(Intent::Create)).await, key)
+                (
+                    router
+                        .ask_everywhere(held, (&key, &Projection::Summary), false, Some(Intent::Create), deadline)
+                        .await,
+                    key,
+                )
             }),
         }
     }

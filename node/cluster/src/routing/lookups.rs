@@ -53,9 +53,9 @@ pub(super) async fn look_up(
         }
     }
     let lookups = Vec::from_iter(wanted.into_iter().map(|(key, is_required)| async move {
-        let search = || view.router.search(view.held, &key, &Projection::Summary, false);
+        let search = || view.router.search(view.held, &key, &Projection::Summary, false, view.deadline);
         let searched = if view.may_be_replaced(&key) {
-            Some(Box::pin(view.router.find_replacement(view.held, &key, &Projection::Summary)).await)
+            Some(Box::pin(view.router.find_replacement(view.held, &key, &Projection::Summary, view.deadline)).await)
         } else if is_required {
             Some(search().await?)
         } else {
@@ -91,18 +91,19 @@ impl SessionRouter {
         key: &Key,
         projection: &Projection,
         has_seen: bool,
+        deadline: Deadline,
     ) -> Result<Searched, WriteError> {
         let (reserves, is_local) = (self.reserves(key), self.consistency(key) == Consistency::Local);
         self.waits.count(WaitReason::Lookup);
         if reserves || is_local || self.may_be_anywhere_in_migration(key) {
             let intent = reserves.then_some(Intent::Read);
-            return Box::pin(self.ask_everywhere(held, (key, projection), has_seen, intent)).await;
+            return Box::pin(self.ask_everywhere(held, (key, projection), has_seen, intent, deadline)).await;
         }
         // Before format 12, and while a store migration knows where all sessions are, only primaries are asked.
         // A region that comes back meanwhile is not among those that are asked, and may have sessions that no other has.
         let orphaned = self.orphaned(key);
-        let answers = self.ask_all(held, key, projection).await;
-        self.evaluate(held, (key, projection), has_seen, (Some(orphaned), answers)).await
+        let answers = self.ask_all(held, key, projection, deadline).await;
+        self.evaluate(held, (key, projection), has_seen, (Some(orphaned), answers), deadline).await
     }
 
     /// The result of a search with these `answers`. If home regions without a primary matter, `orphaned` has those from before.
@@ -112,6 +113,7 @@ impl SessionRouter {
         (key, projection): (&Key, &Projection),
         has_seen: bool,
         (orphaned, answers): (Option<Vec<(RegionId, bool)>>, Answers),
+        deadline: Deadline,
     ) -> Result<Searched, WriteError> {
         let at = |region, answer| Ok(Searched { found: Some((region, answer)), is_partial: false });
         let (mut latest, mut silent, mut sent_to, copies) = (None, None, None, held.updated_staleness());
@@ -145,11 +147,11 @@ impl SessionRouter {
         if let (None, Some(home)) = (silent, sent_to) {
             // A region knows the session but does not order it: the session is moving to a region that has not
             // received it yet.
-            let region = self.wait_for_arrival(held, home, key, Deadline::of_attempt()).await?;
+            let region = self.wait_for_arrival(held, home, key, deadline).await?;
             if region == self.here {
                 return at(region, Answer::Elsewhere(region));
             }
-            let answer = self.regions.read(region, key.clone(), projection.clone()).await;
+            let answer = self.regions.read(region, key.clone(), projection.clone(), deadline).await;
             let answer = answer.map_err(|error| not_proposed(region, &error))?;
             copies.iter().for_each(|copies| copies.note_remote_session(key, region));
             return at(region, answer);
@@ -164,9 +166,10 @@ impl SessionRouter {
 
     /// What the regions that act answer about a session. Where asking all is the usual way to a session, one that has it alive ends the
     /// wait for those that are further away.
-    async fn ask_all(&self, held: &Shard, key: &Key, projection: &Projection) -> Answers {
-        let ask =
-            |region| self.regions.read(region, key.clone(), projection.clone()).map(move |answer| (region, answer));
+    async fn ask_all(&self, held: &Shard, key: &Key, projection: &Projection, deadline: Deadline) -> Answers {
+        let ask = |region| {
+            self.regions.read(region, key.clone(), projection.clone(), deadline).map(move |answer| (region, answer))
+        };
         let asked = self.may_order(key).into_iter().map(ask);
         if !is_partial(held, key) {
             return join_all(asked).await;

@@ -28,13 +28,12 @@ pub mod waits;
 pub(crate) mod write_groups;
 pub(crate) mod writes;
 
-pub use crate::rpc::region_client::Asked;
+pub use crate::rpc::{Deadline, region_client::Asked};
 pub use remote_regions::RemoteRegions;
 pub(crate) use view::LeaderView;
 
 use crate::{
     backend::{Results, Unavailable, moving::migration},
-    rpc::Deadline,
     shards::{
         Shard,
         staleness::{LOST_AFTER, Staleness},
@@ -105,6 +104,7 @@ pub(crate) trait ShardWriter: Send + Sync {
         self: Arc<Self>,
         scope: ForwardScope,
         commands: Vec<Command>,
+        deadline: Option<Deadline>,
     ) -> BoxFuture<'static, Results<Outcome>>;
 
     fn session_router(&self) -> Option<Arc<SessionRouter>>;
@@ -161,6 +161,11 @@ impl SessionRouter {
     /// Whether any primary recognises a write that is sent again under its request id.
     pub(crate) fn has_receipts(&self) -> bool {
         self.written.now() >= RECEIPTS_SINCE
+    }
+
+    /// The deadline of work that is part of no client's request.
+    pub(crate) fn new_deadline(&self) -> Deadline {
+        Deadline::of_attempt(&self.env)
     }
 
     fn has_passed(&self, deadline: Deadline) -> bool {

@@ -1,6 +1,6 @@
 //! Executes the planner's steps for reads.
 
-use super::{Deadline, LeaderView, key_leases::take_lease, lookups::token_of, not_proposed, waits::WaitReason};
+use super::{LeaderView, key_leases::take_lease, lookups::token_of, not_proposed, waits::WaitReason};
 use crate::{backend::Unavailable, shards::staleness::Staleness};
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{
@@ -39,7 +39,8 @@ pub(crate) async fn route(view: &LeaderView<'_>, query: &Query) -> Result<Answer
         _of_many => return Ok(HERE),
     };
     if view.may_be_replaced(key)
-        && let Some((_, answer)) = Box::pin(view.router.find_replacement(view.held, key, projection)).await.found
+        && let Some((_, answer)) =
+            Box::pin(view.router.find_replacement(view.held, key, projection, view.deadline)).await.found
     {
         view.router.still_answers(view.held, std::slice::from_ref(key)).await?;
         return as_asked(query, answer).map(AnswerSource::Elsewhere);
@@ -100,7 +101,7 @@ type Progress = std::ops::ControlFlow<Answer, ReadStep>;
 
 impl Read<'_> {
     async fn run(self, query: &Query, mut step: ReadStep) -> Result<AnswerSource, WriteError> {
-        let (LeaderView { router, held, .. }, deadline) = (self.view, Deadline::of_attempt());
+        let LeaderView { router, held, deadline, .. } = *self.view;
         loop {
             if !step.is_local() {
                 router.reconcile_keys(held, &[self.key]).await?;
@@ -122,7 +123,7 @@ impl Read<'_> {
                 ReadStep::CatchUp(primary) => Progress::Continue(self.catch_up(primary).await),
                 ReadStep::Forward(primary) => self.forward(primary).await?,
                 ReadStep::LookUp | ReadStep::Verify => self.look_up(step == ReadStep::Verify).await?,
-                ReadStep::AwaitArrival(home) => self.after_arrival(home, deadline).await?,
+                ReadStep::AwaitArrival(home) => self.after_arrival(home).await?,
             };
             step = match progress {
                 Progress::Continue(next) => next,
@@ -162,7 +163,7 @@ impl Read<'_> {
                 .zip(view.version(self.key))
                 .is_some_and(|(found, known)| found.incarnation > known.incarnation)
         };
-        Ok(match view.router.search(view.held, self.key, self.projection, has_seen).await?.found {
+        Ok(match view.router.search(view.held, self.key, self.projection, has_seen, view.deadline).await?.found {
             Some((region, answer)) if region != view.here() && (!verifies || is_later(&answer)) => {
                 Progress::Break(answer)
             }
@@ -224,9 +225,10 @@ impl Read<'_> {
         let is_leased = self.view.consistency(key) == Consistency::Strong && !self.view.reads_at_home(key);
         let request = || router.with_leases(held, |table, _, now_ms| table.request(key, now_ms)).ok();
         let Some(ticket) = is_leased.then(request).flatten() else {
-            return router.regions.read(region, key.clone(), projection).await;
+            return router.regions.read(region, key.clone(), projection, self.view.deadline).await;
         };
-        let mut answer = router.regions.lease(region, key.clone(), projection, Intent::Read).await?;
+        let mut answer =
+            router.regions.lease(region, key.clone(), projection, Intent::Read, self.view.deadline).await?;
         let is_granted = take_lease(&mut answer).is_some();
         if let Answer::Seen { token, .. } = answer {
             // One region's absence lease is of no use.
@@ -236,13 +238,13 @@ impl Read<'_> {
         Ok(answer)
     }
 
-    async fn after_arrival(&self, home: RegionId, deadline: Deadline) -> Result<Progress, WriteError> {
-        let LeaderView { router, held, .. } = self.view;
+    async fn after_arrival(&self, home: RegionId) -> Result<Progress, WriteError> {
+        let LeaderView { router, held, deadline, .. } = *self.view;
         let region = router.wait_for_arrival(held, home, self.key, deadline).await?;
         if region == router.here {
             return Ok(Progress::Continue(ReadStep::Serve));
         }
-        let answer = router.regions.read(region, self.key.clone(), self.projection.clone()).await;
+        let answer = router.regions.read(region, self.key.clone(), self.projection.clone(), deadline).await;
         held.updated_staleness().iter().for_each(|copies| copies.note_remote_session(self.key, region));
         answer.map(Progress::Break).map_err(|error| not_proposed(region, &error))
     }
@@ -257,11 +259,15 @@ impl Read<'_> {
         }
         let (router, held, key) = (router.clone(), held.clone(), self.key.clone());
         drop(spawn(async move {
-            let Ok(view) = LeaderView::new(&router, &held) else { return };
+            let Ok(view) = LeaderView::new(&router, &held, router.new_deadline()) else { return };
             let read = Read { view: &view, key: &key, projection: &Projection::Summary, token: None };
             match view.place(&key) {
                 OrderedBy::Away(region) if !view.may_be_collected(&key) => drop(read.ask(region).await),
-                _absent => drop(router.ask_everywhere(&held, (&key, read.projection), false, Some(Intent::Read)).await),
+                _absent => drop(
+                    router
+                        .ask_everywhere(&held, (&key, read.projection), false, Some(Intent::Read), view.deadline)
+                        .await,
+                ),
             }
         }));
     }

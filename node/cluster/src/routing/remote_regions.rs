@@ -6,6 +6,7 @@ use crate::{
         bulk::{BulkOperation, BulkOutcome},
     },
     rpc::{
+        Deadline,
         messages::requests::OpenRequests,
         region_client::{Asked, RegionClient},
         remote,
@@ -23,27 +24,50 @@ use std::time::Duration;
 /// starting, so that a test implements only what it is about.
 pub trait RemoteRegions: Send + Sync + 'static {
     /// Writes at a region, those of one session in order; one result each. Repeating a request is safe.
-    fn write(&self, _home: RegionId, commands: Vec<Command>) -> BoxFuture<'static, Vec<Result<Outcome, Unavailable>>> {
+    fn write(
+        &self,
+        _home: RegionId,
+        commands: Vec<Command>,
+        _deadline: Deadline,
+    ) -> BoxFuture<'static, Vec<Result<Outcome, Unavailable>>> {
         Box::pin(ready(vec![Err(Unavailable::Loading); commands.len()]))
     }
 
     /// The same for clients' writes that the primary of an old store's region has to carry out, wherever their sessions are.
-    fn write_migrating(&self, _primary: RegionId, commands: Vec<Command>) -> BoxFuture<'static, Results<Outcome>> {
+    fn write_migrating(
+        &self,
+        _primary: RegionId,
+        commands: Vec<Command>,
+        _deadline: Deadline,
+    ) -> BoxFuture<'static, Results<Outcome>> {
         Box::pin(ready(vec![Err(Unavailable::Loading); commands.len()]))
     }
 
     /// Reads a session at a region, if that one orders it.
-    fn read(&self, _home: RegionId, _key: Key, _projection: Projection) -> Asked<Answer> {
+    fn read(&self, _home: RegionId, _key: Key, _projection: Projection, _deadline: Deadline) -> Asked<Answer> {
         Box::pin(ready(Err(Unavailable::Loading)))
     }
 
     /// Has the primary of an old store's region answer a client's read, from the store that the migration's phase names.
-    fn read_migrating(&self, _primary: RegionId, _key: Key, _projection: Projection) -> Asked<Answer> {
+    fn read_migrating(
+        &self,
+        _primary: RegionId,
+        _key: Key,
+        _projection: Projection,
+        _deadline: Deadline,
+    ) -> Asked<Answer> {
         Box::pin(ready(Err(Unavailable::Loading)))
     }
 
     /// As [`Self::read`], with a request for a lease.
-    fn lease(&self, _region: RegionId, _key: Key, _projection: Projection, _intent: Intent) -> Asked<Answer> {
+    fn lease(
+        &self,
+        _region: RegionId,
+        _key: Key,
+        _projection: Projection,
+        _intent: Intent,
+        _deadline: Deadline,
+    ) -> Asked<Answer> {
         Box::pin(ready(Err(Unavailable::Loading)))
     }
 
@@ -82,26 +106,44 @@ pub trait RemoteRegions: Send + Sync + 'static {
 }
 
 impl RemoteRegions for RegionClient {
-    fn write(&self, home: RegionId, commands: Vec<Command>) -> BoxFuture<'static, Results<Outcome>> {
-        send_writes(self, home, false, commands)
+    fn write(
+        &self,
+        home: RegionId,
+        commands: Vec<Command>,
+        deadline: Deadline,
+    ) -> BoxFuture<'static, Results<Outcome>> {
+        send_writes(self, home, false, commands, deadline)
     }
 
-    fn write_migrating(&self, primary: RegionId, commands: Vec<Command>) -> BoxFuture<'static, Results<Outcome>> {
-        send_writes(self, primary, self.peers.supports(remote::MIGRATING_WRITE), commands)
+    fn write_migrating(
+        &self,
+        primary: RegionId,
+        commands: Vec<Command>,
+        deadline: Deadline,
+    ) -> BoxFuture<'static, Results<Outcome>> {
+        send_writes(self, primary, self.peers.supports(remote::MIGRATING_WRITE), commands, deadline)
     }
 
-    fn read(&self, home: RegionId, key: Key, projection: Projection) -> Asked<Answer> {
-        Box::pin(self.call_guarded(remote::READ, (home, key.slot()), (key, projection)).map(|read| read?.0))
+    fn read(&self, home: RegionId, key: Key, projection: Projection, deadline: Deadline) -> Asked<Answer> {
+        Box::pin(self.call_by(remote::READ, (home, key.slot()), (key, projection), deadline).map(|read| read?.0))
     }
 
-    fn read_migrating(&self, primary: RegionId, key: Key, projection: Projection) -> Asked<Answer> {
+    fn read_migrating(&self, primary: RegionId, key: Key, projection: Projection, deadline: Deadline) -> Asked<Answer> {
         let call = if self.peers.supports(remote::MIGRATING_READ) { remote::MIGRATING_READ } else { remote::READ };
-        Box::pin(self.call_guarded(call, (primary, key.slot()), (key, projection)).map(|read| read?.0))
+        Box::pin(self.call_by(call, (primary, key.slot()), (key, projection), deadline).map(|read| read?.0))
     }
 
-    fn lease(&self, region: RegionId, key: Key, projection: Projection, intent: Intent) -> Asked<Answer> {
+    fn lease(
+        &self,
+        region: RegionId,
+        key: Key,
+        projection: Projection,
+        intent: Intent,
+        deadline: Deadline,
+    ) -> Asked<Answer> {
         Box::pin(
-            self.call_guarded(remote::LEASE, (region, key.slot()), ((key, projection), intent)).map(|read| read?.0),
+            self.call_by(remote::LEASE, (region, key.slot()), ((key, projection), intent), deadline)
+                .map(|read| read?.0),
         )
     }
 
@@ -144,10 +186,11 @@ fn send_writes(
     region: RegionId,
     is_migrating: bool,
     commands: Vec<Command>,
+    deadline: Deadline,
 ) -> BoxFuture<'static, Results<Outcome>> {
     let Some(slot) = commands.first().map(|command| command.key.slot()) else { return Box::pin(ready(Vec::new())) };
     let (call, count) = (if is_migrating { remote::MIGRATING_WRITE } else { remote::WRITE }, commands.len());
-    Box::pin(client.call_guarded(call, (region, slot), commands).map(move |written| match written {
+    Box::pin(client.call_by(call, (region, slot), commands, deadline).map(move |written| match written {
         Ok(outcomes) if outcomes.len() == count => outcomes.into_iter().map(|outcome| outcome.0).collect(),
         Ok(_) => vec![Err(Unavailable::Loading); count],
         Err(error) => vec![Err(error); count],

@@ -4,7 +4,7 @@
 //! session. No stream brings that session here. So a tombstone from before an interruption answers only after the others were asked.
 
 use super::{
-    SessionRouter,
+    Deadline, SessionRouter,
     lookups::{OPTIONAL_TIMEOUT, Searched},
     rounds::SILENT_AFTER,
     view::is_partial,
@@ -40,14 +40,21 @@ impl SessionRouter {
 
     /// Asks the other regions for a live session that is later than the local tombstone. Such sessions are rare, so a region that does
     /// not answer in time only makes the result partial.
-    pub(super) async fn find_replacement(&self, held: &Shard, key: &Key, projection: &Projection) -> Searched {
+    pub(super) async fn find_replacement(
+        &self,
+        held: &Shard,
+        key: &Key,
+        projection: &Projection,
+        deadline: Deadline,
+    ) -> Searched {
         self.waits.count(WaitReason::Lookup);
         let ended = held.group.machine().record(key).map(|tombstone| tombstone.incarnation);
         let may_answer = |region: &RegionId| self.is_up(*region) || self.regions.unanswered_for(*region) < SILENT_AFTER;
-        let ask = |region| self.regions.read(region, key.clone(), projection.clone()).map(move |it| (region, it));
+        let ask =
+            |region| self.regions.read(region, key.clone(), projection.clone(), deadline).map(move |it| (region, it));
         let mut pending = FuturesUnordered::from_iter(self.acting_regions().into_iter().filter(may_answer).map(ask));
-        let (mut uncertain, deadline) = (self.replicating_regions(), Instant::now() + OPTIONAL_TIMEOUT);
-        while let Ok(Some((region, answer))) = timeout_at(deadline, pending.next()).await {
+        let (mut uncertain, until) = (self.replicating_regions(), Instant::now() + OPTIONAL_TIMEOUT);
+        while let Ok(Some((region, answer))) = timeout_at(until, pending.next()).await {
             let is_replacement = match &answer {
                 // An earlier session ends when the tombstone reaches it.
                 Ok(Answer::Seen { view, .. }) => view.as_ref().is_some_and(|view| Some(view.incarnation) > ended),

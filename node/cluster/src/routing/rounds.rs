@@ -4,7 +4,7 @@
 //! Regions that were failed over are asked too, since this node may not have heard of their failback yet. If none has a record of the
 //! key, not even a replica, it is missing whoever is primary for what. So a failover does not delay new logins.
 
-use super::{SessionRouter, key_leases::take_lease, lookups::Searched, view::is_partial};
+use super::{Deadline, SessionRouter, key_leases::take_lease, lookups::Searched, view::is_partial};
 use crate::{backend::Unavailable, health::RegionHealth, shards::Shard};
 use futures::{
     future::FutureExt,
@@ -76,16 +76,17 @@ impl SessionRouter {
         (key, projection): (&Key, &Projection),
         has_seen: bool,
         intent: Option<Intent>,
+        deadline: Deadline,
     ) -> Result<Searched, WriteError> {
         let request = |intent| self.with_leases(held, |table, _, now_ms| (intent, table.request(key, now_ms)));
         let request = intent.map(request).transpose()?;
         // Other areas have no replicas, and a caller's token is evidence of a session. A migration prefers an error to a miss.
         let needs_primaries = has_seen || is_partial(held, key) || self.may_be_anywhere_in_migration(key);
         let orphaned = needs_primaries.then(|| self.orphaned(key));
-        let mut round = self.run_round(held, (key, projection), has_seen, intent).await;
+        let mut round = self.run_round(held, (key, projection), has_seen, intent, deadline).await;
         let answered = round.answered();
         let answers = std::mem::take(&mut round.answers).into_iter().collect();
-        let mut searched = self.evaluate(held, (key, projection), has_seen, (orphaned, answers)).await?;
+        let mut searched = self.evaluate(held, (key, projection), has_seen, (orphaned, answers), deadline).await?;
         searched.is_partial |= answered.len() < round.asked.len();
         match (request, &searched.found) {
             (Some((_, ticket)), Some((region, Answer::Seen { token, .. }))) => {
@@ -106,12 +107,13 @@ impl SessionRouter {
         (key, projection): (&Key, &Projection),
         has_seen: bool,
         intent: Option<Intent>,
+        deadline: Deadline,
     ) -> Round {
         let (acting, asked) = (self.acting_regions(), self.replicating_regions());
         let ask = |region: RegionId| {
             let answer = match intent {
-                Some(intent) => self.regions.lease(region, key.clone(), projection.clone(), intent),
-                None => self.regions.read(region, key.clone(), projection.clone()),
+                Some(intent) => self.regions.lease(region, key.clone(), projection.clone(), intent, deadline),
+                None => self.regions.read(region, key.clone(), projection.clone(), deadline),
             };
             answer.map(move |answer| (region, answer))
         };

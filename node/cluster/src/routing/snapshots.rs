@@ -4,7 +4,6 @@
 //! keys. Without leases, their primary reads them again in one log entry.
 
 use super::{LeaderView, forwarding::forward};
-use crate::rpc::request_age::RequestAge;
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{
     Answer, Command, Op, Outcome, Query, Token,
@@ -44,7 +43,6 @@ pub(crate) async fn read_at_primaries(
     view: &LeaderView<'_>,
     queries: &[Query],
     answers: &mut [Answer],
-    age: &RequestAge,
 ) -> Result<(), WriteError> {
     let (unleased, mut by_primary) = (unleased(view, queries, answers)?, BTreeMap::<_, (Vec<usize>, Vec<_>)>::new());
     for (position, pair) in queries.iter().zip(&*answers).enumerate().filter(|_| !unleased.is_empty()) {
@@ -62,7 +60,7 @@ pub(crate) async fn read_at_primaries(
     for (primary, (positions, steps)) in by_primary {
         let read = Command::internal(steps[0].0.clone(), Op::Exec { watched: Vec::new(), steps });
         // It is refused if the keys are in several shards or regions, where no transaction spans them.
-        let Some(Outcome::Many(outcomes)) = forward(view, primary, &[read], age).await?.pop() else { continue };
+        let Some(Outcome::Many(outcomes)) = forward(view, primary, &[read]).await?.pop() else { continue };
         view.router.still_answers(view.held, &[]).await?;
         for (position, outcome) in positions.into_iter().zip(outcomes) {
             if let Outcome::Record(shown) = outcome {

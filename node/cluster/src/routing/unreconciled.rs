@@ -60,7 +60,9 @@ impl SessionRouter {
             return Err(not_yet);
         }
         let requests = Vec::from_iter(commands.iter().map(|command| command.request));
-        for (request, outcome) in requests.into_iter().zip(self.regions.write(primary, commands).await) {
+        for (request, outcome) in
+            requests.into_iter().zip(self.regions.write(primary, commands, self.new_deadline()).await)
+        {
             match outcome.map_err(|error| not_proposed(primary, &error))? {
                 Outcome::Settled(_) => held.reconciled.lock().insert(request),
                 _refused => return Err(not_yet),

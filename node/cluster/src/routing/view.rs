@@ -1,6 +1,6 @@
 //! The planner's input: what this node knows as the leader of a shard.
 
-use super::{SessionRouter, key_leases::consistency, lookups::OPTIONAL_TIMEOUT};
+use super::{Deadline, SessionRouter, key_leases::consistency, lookups::OPTIONAL_TIMEOUT};
 use crate::{backend::moving::migration_of, shards::Shard};
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{
@@ -19,11 +19,13 @@ pub(crate) struct LeaderView<'a> {
     pub held: &'a Arc<Shard>,
     pub now: Stamp,
     pub region: Arc<RegionState>,
+    /// That of the attempt which is being served.
+    pub deadline: Deadline,
 }
 
 impl<'a> LeaderView<'a> {
-    pub fn new(router: &'a Arc<SessionRouter>, held: &'a Arc<Shard>) -> Result<Self, WriteError> {
-        Ok(Self { router, held, now: held.proposer.lead()?, region: router.agreed.machine().now() })
+    pub fn new(router: &'a Arc<SessionRouter>, held: &'a Arc<Shard>, deadline: Deadline) -> Result<Self, WriteError> {
+        Ok(Self { router, held, now: held.proposer.lead()?, region: router.agreed.machine().now(), deadline })
     }
 
     pub fn state<T>(&self, look: impl FnOnce(&State) -> T) -> T {
@@ -167,7 +169,7 @@ impl ShardView for LeaderView<'_> {
     }
 
     fn frozen_home(&self, key: &Key) -> Option<RegionId> {
-        self.state(|state| state.record(key).filter(|record| record.is_frozen()).map(|record| record.home))
+        self.state(|state| state.frozen_home(key))
     }
 
     fn in_transit(&self, key: &Key) -> Option<RegionId> {

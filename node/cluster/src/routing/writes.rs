@@ -3,7 +3,7 @@
 use super::{
     Deadline, LeaderView, SessionRouter, colocation::Moved, forwarding::forward, local_writes, lookups::look_up,
 };
-use crate::{rpc::request_age::RequestAge, shards::Shard};
+use crate::shards::Shard;
 use sojourn_consensus::shard::{WriteBatch, WriteError};
 use sojourn_core::{
     Command, Key, Op, Outcome, Refusal, RegionId,
@@ -22,7 +22,6 @@ pub(crate) const HAS_RUN: Outcome = Outcome::Refused(Refusal::Exists);
 pub(crate) struct Writes<'a> {
     router: &'a Arc<SessionRouter>,
     held: &'a Arc<Shard>,
-    age: &'a RequestAge,
     began: Instant,
     deadline: Deadline,
     commands: Vec<Command>,
@@ -37,12 +36,11 @@ impl<'a> Writes<'a> {
     pub fn new(
         router: &'a Arc<SessionRouter>,
         held: &'a Arc<Shard>,
-        age: &'a RequestAge,
+        deadline: Deadline,
         commands: Vec<Command>,
     ) -> Self {
         let (outcomes, findings) = (vec![None; commands.len()], Findings::default());
-        let (began, deadline) = (Instant::now(), Deadline::of_attempt());
-        Self { router, held, age, began, deadline, commands, outcomes, next: 0, findings }
+        Self { router, held, began: Instant::now(), deadline, commands, outcomes, next: 0, findings }
     }
 
     /// Continues after a first attempt with these outcomes.
@@ -71,7 +69,7 @@ impl<'a> Writes<'a> {
     }
 
     async fn step(&mut self) -> Result<(), Failure> {
-        let (view, command) = (LeaderView::new(self.router, self.held)?, &self.commands[self.next]);
+        let (view, command) = (LeaderView::new(self.router, self.held, self.deadline)?, &self.commands[self.next]);
         let step = plan_write(&view, command, &self.findings);
         if step != WriteStep::Serve {
             self.router.reconcile_keys(self.held, &command.keys()).await?;
@@ -139,18 +137,18 @@ impl<'a> Writes<'a> {
         commands: &[Command],
     ) -> Result<Vec<Outcome>, WriteError> {
         if region != view.here() {
-            return forward(view, region, commands, self.age).await;
+            return forward(view, region, commands).await;
         }
-        let batch = WriteBatch::new(commands);
+        let batch = WriteBatch::sharing(commands.into());
         self.router.until_in_time(self.held, &batch).await;
         self.router.check_migration_phase(&batch)?;
-        local_writes::write(self.router, self.held, batch, None).await
+        local_writes::write(self.router, self.held, batch, None, self.deadline).await
     }
 
     /// Learns from a region that has turned the next command away.
     async fn follow(&mut self, refusal: Refusal) -> Result<(), Failure> {
         let (router, held, deadline) = (self.router, self.held, self.deadline);
-        let (view, command) = (LeaderView::new(router, held)?, &self.commands[self.next]);
+        let (view, command) = (LeaderView::new(router, held, deadline)?, &self.commands[self.next]);
         let (key, policy) = (&command.key, view.policy(&command.key));
         let is_repeated = std::mem::replace(&mut self.findings.was_redirected, true);
         if is_repeated {
@@ -210,7 +208,7 @@ impl<'a> Writes<'a> {
     async fn colocate(&mut self, primaries: Primaries) -> Result<(), WriteError> {
         let keys = BTreeSet::from_iter(primaries.keys().cloned());
         let command = &mut self.commands[self.next];
-        match self.router.colocate(self.held, command, primaries).await? {
+        match self.router.colocate(self.held, command, primaries, self.deadline).await? {
             Ok(region) => self.findings.locations.extend(keys.into_iter().map(|key| (key, Location::At(region)))),
             // A program may use fewer keys than it names.
             Err(Refusal::Stays) if matches!(command.op, Op::Run { .. }) => {
@@ -223,10 +221,10 @@ impl<'a> Writes<'a> {
 
     async fn reclaim(&mut self, region: RegionId) -> Result<(), WriteError> {
         let (router, key) = (self.router, &self.commands[self.next].key);
-        match router.begin_move(key, region, Op::MoveTombstone { to: router.here }).await? {
+        match router.begin_move(key, region, Op::MoveTombstone { to: router.here }, self.deadline).await? {
             Outcome::Refused(Refusal::Busy) => self.end(Outcome::Refused(Refusal::InUse { region })),
             Outcome::Refused(_) => self.end(Outcome::Refused(Refusal::Abroad { region })),
-            _moved => match router.arrive(self.held, key, router.here, None).await? {
+            _moved => match router.arrive(self.held, key, router.here, None, self.deadline).await? {
                 Moved::To(arrived, _) if arrived == router.here => self.found_all_at(arrived),
                 _taken_again => self.end(Outcome::Refused(Refusal::Abroad { region })),
             },
@@ -275,7 +273,7 @@ async fn answer_without_writing(
     }
     let LeaderView { router, held, .. } = view;
     if let Some(outcome) = router.interrupted_write(held, command).filter(|_| region != view.here()) {
-        let has_survived = Box::pin(router.complete_write(held, command)).await?;
+        let has_survived = Box::pin(router.complete_write(held, command, view.deadline)).await?;
         return if has_survived { Ok(Some(outcome)) } else { Err(WriteError::NotActing(view.here())) };
     }
     if !matches!(step, WriteStep::WriteIfEffective(_)) {

@@ -1,83 +1,141 @@
-//! The deadline of the request that a task works on. Calls carry it to other nodes.
+//! How old a request is, and until when it may wait. Calls carry that to other nodes.
 //!
-//! Once it has passed, no layer retries or waits any more. Work that makes progress is not cancelled, so a queue causes no errors.
+//! Once a deadline has passed, no layer retries or waits any more. Work that makes progress is not cancelled, so a queue causes no errors.
 
 use bytes::{Buf, Bytes};
-use sojourn_core::timing::ATTEMPT;
+use sojourn_core::{Bug, state::REPEATED_MS_MAX, timing::ATTEMPT};
+use sojourn_storage::env::Env;
 use std::time::Duration;
-use tokio::{task::futures::TaskLocalFuture, time::Instant};
+use tokio::time::Instant;
 
 /// The format since which calls carry it.
 pub(super) const SENT_SINCE: u8 = 14;
 
-tokio::task_local! {
-    static CURRENT: Deadline;
+/// See the module's documentation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Deadline {
+    /// When the request reached this node, by the boot clock. Unlike timers, that goes on while the machine is suspended.
+    received: Duration,
+    /// The start of the limit is kept apart from its length, which grows if links slow down meanwhile.
+    began: Instant,
+    limit: Option<Duration>,
 }
 
-/// It keeps its start apart from its length, which grows if links slow down meanwhile.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Deadline {
+impl Deadline {
+    /// That of a request that begins now. It has no limit until it meets an outage, since it may queue behind a bulk load.
+    pub(crate) fn open(env: &Env) -> Self {
+        Self { received: env.clock.boot(), began: Instant::now(), limit: None }
+    }
+
+    /// That of a single attempt that begins now.
+    pub(crate) fn of_attempt(env: &Env) -> Self {
+        Self { limit: Some(ATTEMPT), ..Self::open(env) }
+    }
+
+    /// That of the same request, which may take `limit` from now.
+    pub(crate) fn ending_in(self, limit: Duration) -> Self {
+        Self { began: Instant::now(), limit: Some(limit), ..self }
+    }
+
+    /// That of the request's next attempt.
+    pub(crate) fn next_attempt(self) -> Self {
+        let own = self.ending_in(ATTEMPT);
+        if self.limit.is_some_and(|limit| self.began + limit < own.began + ATTEMPT) { self } else { own }
+    }
+
+    /// The last moment to begin a step that takes `time`.
+    pub(crate) fn before(self, time: Duration) -> Self {
+        Self { limit: self.limit.map(|limit| limit.saturating_sub(time)), ..self }
+    }
+
+    pub(crate) fn began(self) -> Instant {
+        self.began
+    }
+
+    pub(crate) fn is_open(self) -> bool {
+        self.limit.is_none()
+    }
+
+    pub(crate) fn left(self, scale: impl FnOnce(Duration) -> Duration) -> Duration {
+        self.left_at(Instant::now(), scale)
+    }
+
+    pub(crate) fn left_at(self, time: Instant, scale: impl FnOnce(Duration) -> Duration) -> Duration {
+        self.limit.map_or(Duration::MAX, |limit| scale(limit).saturating_sub(time - self.began))
+    }
+
+    /// Orders the requests of a node by their arrival.
+    pub(crate) fn received(self) -> Duration {
+        self.received
+    }
+
+    pub(crate) fn age(self, env: &Env) -> Duration {
+        env.clock.boot().saturating_sub(self.received)
+    }
+
+    /// Whether a write may still be sent. After a long suspend, no shard would remember that it has applied it.
+    pub(crate) fn allows_write(self, env: &Env) -> bool {
+        let age = if env.planted_bugs.has(Bug::TriesOutliveSuspends) { self.began.elapsed() } else { self.age(env) };
+        age < Duration::from_millis(REPEATED_MS_MAX)
+    }
+
+    /// Clocks differ between nodes, so an attempt's deadline is sent as its age and its length, in ms.
+    pub(super) fn encode(deadline: Option<Self>) -> [[u8; 2]; 2] {
+        let attempt = deadline.map(Self::next_attempt).and_then(|it| Some([it.began.elapsed(), it.limit?]));
+        let times = attempt.unwrap_or([Duration::ZERO, ATTEMPT]);
+        times.map(|time| u16::try_from(time.as_millis()).unwrap_or(u16::MAX).to_le_bytes())
+    }
+}
+
+/// The deadline in a call, as the node that answers it counts.
+#[derive(Clone, Copy)]
+pub(super) struct SentDeadline {
     began: Instant,
     limit: Duration,
 }
 
-impl Deadline {
-    pub fn after(limit: Duration) -> Self {
-        Self { began: Instant::now(), limit }
-    }
-
-    pub fn current() -> Option<Self> {
-        CURRENT.try_with(|deadline| *deadline).ok()
-    }
-
-    /// That of the attempt in progress, or else of one that begins now.
-    pub fn of_attempt() -> Self {
-        let own = Self::after(ATTEMPT);
-        Self::current().filter(|outer| outer.began + outer.limit < own.began + own.limit).unwrap_or(own)
-    }
-
-    /// The last moment to begin a step that takes `time`.
-    pub fn before(self, time: Duration) -> Self {
-        Self { limit: self.limit.saturating_sub(time), ..self }
-    }
-
-    pub fn left(self, scale: impl FnOnce(Duration) -> Duration) -> Duration {
-        self.left_at(Instant::now(), scale)
-    }
-
-    pub fn left_at(self, time: Instant, scale: impl FnOnce(Duration) -> Duration) -> Duration {
-        scale(self.limit).saturating_sub(time - self.began)
-    }
-
-    pub fn scope<F: Future>(self, work: F) -> TaskLocalFuture<Self, F> {
-        CURRENT.scope(self, work)
-    }
-
-    /// Clocks differ between nodes, so it is sent as its age and its length, in ms.
-    pub(super) fn encode(self) -> [[u8; 2]; 2] {
-        [self.began.elapsed(), self.limit].map(|time| u16::try_from(time.as_millis()).unwrap_or(u16::MAX).to_le_bytes())
-    }
-
-    pub(super) fn take(body: &mut Bytes) -> Option<Self> {
+impl SentDeadline {
+    pub fn take(body: &mut Bytes) -> Option<Self> {
         let mut next = || Some(Duration::from_millis(body.try_get_u16_le().ok()?.into()));
         let (age, limit, now) = (next()?, next()?, Instant::now());
         Some(Self { began: now.checked_sub(age).unwrap_or(now), limit })
+    }
+
+    pub fn received(self, env: &Env) -> Deadline {
+        Deadline { received: env.clock.boot(), began: self.began, limit: Some(self.limit) }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use sojourn_storage::env::simulated::{ManualClock, SimulatedDisk, VirtualEnv};
+    use std::sync::Arc;
 
     #[tokio::test(start_paused = true)]
-    async fn inner_layers_and_peers_get_only_what_is_left() {
-        let left_after = async |seconds| {
+    async fn peers_get_only_what_is_left() {
+        let env = VirtualEnv::on(&SimulatedDisk::new(1));
+        let left_after = async |seconds, deadline| {
             tokio::time::sleep(Duration::from_secs(seconds)).await;
-            let mut sent = Bytes::copy_from_slice(Deadline::of_attempt().encode().as_flattened());
-            Deadline::take(&mut sent).expect("complete").left(|limit| limit).as_secs()
+            let mut sent = Bytes::copy_from_slice(Deadline::encode(Some(deadline)).as_flattened());
+            SentDeadline::take(&mut sent).expect("complete").received(&env).left(|limit| limit).as_secs()
         };
-        let attempts = async { [left_after(1).await, left_after(6).await, left_after(6).await] };
-        assert_eq!(Deadline::after(Duration::from_secs(9)).scope(attempts).await, [4, 2, 0]);
-        assert_eq!(left_after(1).await, 4);
+        let limited = Deadline::open(&env).ending_in(Duration::from_secs(9));
+        assert_eq!(
+            [left_after(1, limited).await, left_after(6, limited).await, left_after(6, limited).await],
+            [4, 2, 0]
+        );
+        assert_eq!(left_after(1, Deadline::open(&env)).await, 4);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_write_is_not_sent_after_the_machine_slept() {
+        let clock = Arc::new(ManualClock::default());
+        let env = Env { clock: clock.clone(), ..VirtualEnv::on(&SimulatedDisk::new(1)) };
+        let deadline = Deadline::open(&env);
+        assert!(deadline.allows_write(&env));
+        // Only the boot clock goes on in suspend.
+        clock.set_boot_ms(3_600_000);
+        assert!(!deadline.next_attempt().allows_write(&env) && Deadline::open(&env).allows_write(&env));
     }
 }

@@ -1,11 +1,11 @@
 //! Dispatches calls to the components that answer them.
 
-use super::{Call, Deadline, encoding::Encoding};
+use super::{Call, Deadline, deadline::SentDeadline, encoding::Encoding};
 use bytes::Bytes;
 use sojourn_consensus::peers::{RemoteRoster, Reply};
 use sojourn_core::{NodeId, RegionId};
 use sojourn_proto::wire::WrittenFormat;
-use sojourn_storage::env::spawn;
+use sojourn_storage::env::{Env, spawn};
 use std::{collections::BTreeMap, marker::PhantomData};
 
 /// How the refusal of an unknown call ends, in all builds.
@@ -35,7 +35,7 @@ impl Handlers {
     ) {
         let state = state.clone();
         let decoding = move |from, version, mut body, raw: Reply| {
-            let deadline = call.has_deadline(version).then(|| Deadline::take(&mut body)).flatten();
+            let deadline = call.has_deadline(version).then(|| SentDeadline::take(&mut body)).flatten();
             match Q::decode(version, body) {
                 Ok(request) => {
                     handler(&state, request, Responder { from, version, deadline, raw, encoding: PhantomData })
@@ -85,7 +85,7 @@ pub(crate) struct Responder<A> {
     pub from: NodeId,
     /// The data format of the call.
     pub version: u8,
-    deadline: Option<Deadline>,
+    deadline: Option<SentDeadline>,
     pub raw: Reply,
     encoding: PhantomData<fn(A)>,
 }
@@ -97,8 +97,8 @@ impl<A: Encoding> Responder<A> {
     }
 
     /// That of the caller's attempt. Before format 14, it counts from now.
-    pub fn deadline(&self) -> Deadline {
-        self.deadline.unwrap_or_else(Deadline::of_attempt)
+    pub fn deadline(&self, env: &Env) -> Deadline {
+        self.deadline.map_or_else(|| Deadline::of_attempt(env), |sent| sent.received(env))
     }
 
     pub fn send(self, response: &A::Value) {

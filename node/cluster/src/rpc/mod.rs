@@ -13,11 +13,10 @@ mod new_leaders;
 mod peers;
 pub(crate) mod region_client;
 pub mod remote;
-pub(crate) mod request_age;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use deadline::Deadline;
+pub use deadline::Deadline;
 pub(crate) use handlers::{Handlers, Responder, STARTING, UNKNOWN_CALL};
 pub(crate) use peers::{Peers, RpcError, time_to_write};
 

@@ -56,7 +56,23 @@ impl Peers {
         self.call_in(self.written.now(), call, to, request, timeout)
     }
 
-    /// The same in a given format.
+    /// The same for a request whose `deadline` the call carries.
+    pub fn call_by<Q: Encoding, A: Encoding>(
+        &self,
+        deadline: Deadline,
+        call: Call<Q, A>,
+        to: NodeId,
+        request: &Q::Value,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<A::Value, RpcError>> + Send + use<Q, A> {
+        let version = self.written.now();
+        match Q::encode(version, request) {
+            Ok(body) => Either::Left(self.send(version, call, to, (Some(deadline), &body), move || timeout)),
+            Err(error) => Either::Right(ready(Err(RpcError::Encode(error)))),
+        }
+    }
+
+    /// As [`Self::call`], in a given format.
     pub fn call_in<Q: Encoding, A: Encoding>(
         &self,
         version: u8,
@@ -66,7 +82,7 @@ impl Peers {
         timeout: Duration,
     ) -> impl Future<Output = Result<A::Value, RpcError>> + Send + use<Q, A> {
         match Q::encode(version, request) {
-            Ok(body) => Either::Left(self.send(version, call, to, &body, move || timeout)),
+            Ok(body) => Either::Left(self.send(version, call, to, (None, &body), move || timeout)),
             Err(error) => Either::Right(ready(Err(RpcError::Encode(error)))),
         }
     }
@@ -76,10 +92,10 @@ impl Peers {
         version: u8,
         call: Call<Q, A>,
         to: NodeId,
-        body: &[u8],
+        (deadline, body): (Option<Deadline>, &[u8]),
         timeout: T,
     ) -> impl Future<Output = Result<A::Value, RpcError>> + Send + use<Q, A, T> {
-        let deadline = call.has_deadline(version).then(|| Deadline::of_attempt().encode());
+        let deadline = call.has_deadline(version).then(|| Deadline::encode(deadline));
         let parts = [deadline.as_ref().map_or(&[][..], |deadline| deadline.as_flattened()), body];
         let response = self.transport(version, call).call_within(to, call.lane, call.number, &parts, timeout);
         response.map(move |bytes| A::decode(version, bytes?).map_err(RpcError::Decode))

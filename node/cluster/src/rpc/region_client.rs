@@ -1,9 +1,6 @@
 //! Calls another region. Any node there can answer; the leader of the shard is asked first, since it answers fastest.
 
-use super::{
-    Call, Deadline, Peers, RpcError, directory::RegionDirectory, encoding::Encoding, remote, request_age::RequestAge,
-    time_to_write,
-};
+use super::{Call, Deadline, Peers, RpcError, directory::RegionDirectory, encoding::Encoding, remote, time_to_write};
 use crate::backend::{Unavailable, region_name};
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -48,7 +45,7 @@ impl RegionClient {
         let client = self.clone();
         Box::pin(async move {
             let (version, body) = client.encode::<Q>(&request)?;
-            client.ask((region, Slot::default()), (call, version, &body)).await
+            client.ask((region, Slot::default()), (call, version, &body), client.new_deadline()).await
         })
     }
 
@@ -59,6 +56,17 @@ impl RegionClient {
         at: (RegionId, Slot),
         request: Q::Value,
     ) -> impl Future<Output = Result<A::Value, Unavailable>> + Send + use<Q, A> {
+        self.call_by(call, at, request, self.new_deadline())
+    }
+
+    /// The same for a request whose `deadline` the call carries.
+    pub(crate) fn call_by<Q: Encoding, A: Encoding>(
+        &self,
+        call: Call<Q, A>,
+        at: (RegionId, Slot),
+        request: Q::Value,
+        deadline: Deadline,
+    ) -> impl Future<Output = Result<A::Value, Unavailable>> + Send + use<Q, A> {
         let client = self.clone();
         async move {
             let (version, body) = client.encode::<Q>(&request)?;
@@ -66,7 +74,7 @@ impl RegionClient {
             if health.unanswered_for(at.0) >= health.scale(ATTEMPT) {
                 return Err(client.away(at.0));
             }
-            client.ask(at, (call, version, &body)).await
+            client.ask(at, (call, version, &body), deadline.next_attempt()).await
         }
     }
 
@@ -87,6 +95,11 @@ impl RegionClient {
         Err(self.away(region))
     }
 
+    /// The deadline of a call that is part of no client's request.
+    fn new_deadline(&self) -> Deadline {
+        Deadline::of_attempt(&self.env)
+    }
+
     fn encode<Q: Encoding>(&self, request: &Q::Value) -> Result<(u8, Vec<u8>), Unavailable> {
         let version = self.peers.written.now();
         Ok((version, Q::encode(version, request).map_err(|error| Unavailable::Refused(error.to_string()))?))
@@ -98,9 +111,9 @@ impl RegionClient {
         &self,
         (region, slot): (RegionId, Slot),
         (call, version, body): (Call<Q, A>, u8, &[u8]),
+        deadline: Deadline,
     ) -> Result<A::Value, Unavailable> {
-        let (began, age) = (Instant::now(), RequestAge::new(&self.env));
-        let (health, deadline) = (&self.directory.health, Deadline::of_attempt());
+        let (began, health) = (Instant::now(), &self.directory.health);
         let (mut has_answered, mut is_first) = (false, true);
         'rounds: loop {
             for node in self.directory.nodes_for(region, slot) {
@@ -108,14 +121,14 @@ impl RegionClient {
                 let (is_retry, sent) = (!std::mem::take(&mut is_first), Instant::now());
                 let left =
                     || if is_retry { deadline.left_at(sent, |limit| health.scale(limit)) } else { Duration::MAX };
-                if left().is_zero() || !age.may_be_sent() {
+                if left().is_zero() || !deadline.allows_write(&self.env) {
                     break 'rounds;
                 }
                 let timeout = || left().min(health.scale(CALL));
                 let writing = time_to_write(body.len());
                 let answer = tokio::select! {
                     biased;
-                    answer = self.peers.send(version, call, node, body, || timeout() + writing) => answer,
+                    answer = self.peers.send(version, call, node, (Some(deadline), body), || timeout() + writing) => answer,
                     () = health.until_avoided(node), if writing.is_zero() => continue,
                 };
                 // A node of an earlier build refuses what it does not know, which is an answer, too.

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    backend::failover_wait::FailoverWait,
+    backend::caller::Caller,
     pipeline::remote_requests::{ReadPurpose, RemoteRequests},
 };
 use futures::future::join_all;
@@ -121,8 +121,9 @@ async fn lookups_of_other_regions_share_calls_and_those_that_find_a_session_get_
     store.write((0..FOUND).map(save).collect()).await;
     world.connect(Arc::new(super::leases::Elsewhere::default()));
     let requests = RemoteRequests { store: store.clone() };
-    let look_up =
-        |number| requests.read_for(RegionId(1), (tagged(number), Projection::Whole), ReadPurpose::Lease(Intent::Read));
+    let look_up = |number| {
+        requests.read_for(RegionId(1), (tagged(number), Projection::Whole), ReadPurpose::Lease(Intent::Read), None)
+    };
     let calls = || store.route.backpressure.of(shard).ask();
     let before = calls();
     let answers = join_all((0..CLIENTS).rev().map(look_up)).await;
@@ -151,7 +152,8 @@ async fn saves_that_a_pause_has_interrupted_undo_no_logout() {
     partition(true);
     paused.host.pauses.look();
     let pipeline = paused.pipeline();
-    let saves = (0..CLIENTS).map(|number| FailoverWait::new(pipeline.pauses()).scope(pipeline.write_one(save(number))));
+    let saves =
+        (0..CLIENTS).map(|number| pipeline.for_caller(Caller::default()).expect("a pipeline").write_one(save(number)));
     let logouts = async {
         let resume = tokio::time::Instant::now() + Duration::from_millis(3_500);
         tokio::time::sleep(Duration::from_secs(1)).await;

@@ -106,11 +106,16 @@ async fn a_write_whose_lease_ends_before_it_is_logged_is_not_acknowledged() {
 pub(crate) struct Elsewhere(pub AtomicU64);
 
 impl RemoteRegions for Elsewhere {
-    fn write(&self, _: RegionId, commands: Vec<Command>) -> BoxFuture<'static, Vec<Result<Outcome, Unavailable>>> {
+    fn write(
+        &self,
+        _: RegionId,
+        commands: Vec<Command>,
+        _: Deadline,
+    ) -> BoxFuture<'static, Vec<Result<Outcome, Unavailable>>> {
         self.0.fetch_add(1, Ordering::Relaxed);
         Box::pin(async move { vec![Ok(Outcome::Done); commands.len()] })
     }
-    fn read(&self, _: RegionId, _: Key, _: Projection) -> BoxFuture<'static, Result<Answer, Unavailable>> {
+    fn read(&self, _: RegionId, _: Key, _: Projection, _: Deadline) -> BoxFuture<'static, Result<Answer, Unavailable>> {
         Box::pin(async { Ok(Answer::Seen { view: None, token: Some(Token::default()), age_ms: 0 }) })
     }
     fn lease(
@@ -119,8 +124,9 @@ impl RemoteRegions for Elsewhere {
         key: Key,
         projection: Projection,
         _: Intent,
+        deadline: Deadline,
     ) -> BoxFuture<'static, Result<Answer, Unavailable>> {
-        self.read(region, key, projection)
+        self.read(region, key, projection, deadline)
     }
     fn regions(&self) -> Vec<RegionId> {
         vec![RegionId(1)]

@@ -24,7 +24,7 @@ const ROUND_TRIP: Duration = Duration::from_millis(300);
 struct Distant(AtomicU64);
 
 impl RemoteRegions for Distant {
-    fn lease(&self, _: RegionId, _: Key, _: Projection, _: Intent) -> Asked<Answer> {
+    fn lease(&self, _: RegionId, _: Key, _: Projection, _: Intent, _: Deadline) -> Asked<Answer> {
         self.0.fetch_add(1, Ordering::Relaxed);
         Box::pin(async {
             tokio::time::sleep(ROUND_TRIP).await;
@@ -82,10 +82,17 @@ struct CreatingLate {
 }
 
 impl RemoteRegions for CreatingLate {
-    fn lease(&self, region: RegionId, key: Key, projection: Projection, _: Intent) -> Asked<Answer> {
-        self.read(region, key, projection)
+    fn lease(
+        &self,
+        region: RegionId,
+        key: Key,
+        projection: Projection,
+        _: Intent,
+        deadline: Deadline,
+    ) -> Asked<Answer> {
+        self.read(region, key, projection, deadline)
     }
-    fn read(&self, _: RegionId, _: Key, _: Projection) -> Asked<Answer> {
+    fn read(&self, _: RegionId, _: Key, _: Projection, _: Deadline) -> Asked<Answer> {
         let (has_created, first_answer) = (self.was_asked.swap(true, Ordering::Relaxed), self.first_answer.clone());
         Box::pin(async move {
             if has_created {
@@ -98,7 +105,7 @@ impl RemoteRegions for CreatingLate {
     fn recall(&self, _: RegionId, _: Option<Key>) -> Asked<()> {
         Box::pin(ready(Ok(())))
     }
-    fn write(&self, _: RegionId, commands: Vec<Command>) -> BoxFuture<'static, Results<Outcome>> {
+    fn write(&self, _: RegionId, commands: Vec<Command>, _: Deadline) -> BoxFuture<'static, Results<Outcome>> {
         self.requests.lock().extend(commands.iter().map(|command| (command.request.origin, command.request.sequence)));
         Box::pin(ready(vec![Ok(Outcome::Done); commands.len()]))
     }

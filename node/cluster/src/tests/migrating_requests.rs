@@ -47,16 +47,28 @@ fn in_old_store() -> Answer {
 }
 
 impl RemoteRegions for Everything {
-    fn read(&self, _: RegionId, _: Key, _: Projection) -> Asked<Answer> {
+    fn read(&self, _: RegionId, _: Key, _: Projection, _: Deadline) -> Asked<Answer> {
         Box::pin(ready(Ok(own_record())))
     }
-    fn lease(&self, region: RegionId, key: Key, projection: Projection, _: Intent) -> Asked<Answer> {
-        self.read(region, key, projection)
+    fn lease(
+        &self,
+        region: RegionId,
+        key: Key,
+        projection: Projection,
+        _: Intent,
+        deadline: Deadline,
+    ) -> Asked<Answer> {
+        self.read(region, key, projection, deadline)
     }
-    fn read_migrating(&self, _: RegionId, _: Key, _: Projection) -> Asked<Answer> {
+    fn read_migrating(&self, _: RegionId, _: Key, _: Projection, _: Deadline) -> Asked<Answer> {
         Box::pin(ready(Ok(in_old_store())))
     }
-    fn write_migrating(&self, _: RegionId, commands: Vec<Command>) -> BoxFuture<'static, Results<Outcome>> {
+    fn write_migrating(
+        &self,
+        _: RegionId,
+        commands: Vec<Command>,
+        _: Deadline,
+    ) -> BoxFuture<'static, Results<Outcome>> {
         Box::pin(ready(vec![Ok(AT_MOVER); commands.len()]))
     }
     fn regions(&self) -> Vec<RegionId> {
@@ -102,9 +114,13 @@ async fn adopt(world: &World, epoch: u64, phase: Option<Phase>, home: RegionId) 
 async fn read_for_other(world: &World, purpose: ReadPurpose) -> Result<Answer, Unavailable> {
     only(
         RemoteRequests { store: world.node(1).store.clone() }
-            .read_for(OTHER, (key(7), Projection::Whole), purpose)
+            .read_for(OTHER, (key(7), Projection::Whole), purpose, None)
             .await,
     )
+}
+
+fn from_other(world: &World) -> crate::pipeline::context::Context {
+    crate::pipeline::context::Context::new(&world.node(1).host, ForwardScope::For(OTHER), None)
 }
 
 #[tokio::test(start_paused = true)]
@@ -133,7 +149,11 @@ async fn requests_from_an_earlier_phase_find_the_sessions_of_other_regions() {
     for phase in [Some(Phase::Alone), None] {
         let world = region_in(phase, HERE).await;
         let logout = Command { op: Op::Destroy, ..set(7, 1) };
-        assert_eq!(world.node(1).migration.write_for(OTHER, vec![logout]).await, [Ok(AT_MOVER)], "{phase:?}");
+        assert_eq!(
+            world.node(1).migration.write_for(&from_other(&world), vec![logout]).await,
+            [Ok(AT_MOVER)],
+            "{phase:?}"
+        );
         assert_eq!(read_for_other(&world, ReadPurpose::Migrating).await, Ok(own_record()), "{phase:?}");
     }
 }
@@ -146,11 +166,11 @@ struct Creating {
 }
 
 impl RemoteRegions for Creating {
-    fn read(&self, _: RegionId, _: Key, _: Projection) -> Asked<Answer> {
+    fn read(&self, _: RegionId, _: Key, _: Projection, _: Deadline) -> Asked<Answer> {
         let missing = Answer::Seen { view: None, token: None, age_ms: 0 };
         Box::pin(ready(Ok(if self.has_created.load(Relaxed) { own_record() } else { missing })))
     }
-    fn write(&self, _: RegionId, commands: Vec<Command>) -> BoxFuture<'static, Results<Outcome>> {
+    fn write(&self, _: RegionId, commands: Vec<Command>, _: Deadline) -> BoxFuture<'static, Results<Outcome>> {
         self.writes.fetch_add(1, Relaxed);
         Box::pin(ready(vec![Ok(Outcome::Count(1)); commands.len()]))
     }
@@ -180,7 +200,7 @@ async fn a_late_attempt_of_a_write_that_missed_does_not_reach_a_later_session() 
 struct Slow;
 
 impl RemoteRegions for Slow {
-    fn read(&self, _: RegionId, _: Key, _: Projection) -> Asked<Answer> {
+    fn read(&self, _: RegionId, _: Key, _: Projection, _: Deadline) -> Asked<Answer> {
         Box::pin(sleep(Duration::from_millis(500)).map(|()| Ok(Answer::Seen { view: None, token: None, age_ms: 0 })))
     }
     fn regions(&self) -> Vec<RegionId> {
@@ -201,6 +221,6 @@ async fn a_write_of_phase_five_that_a_rollback_overtakes_goes_to_the_mover() {
     assert_eq!(written, Ok(AT_MOVER));
 
     let bypassing = Command { rules: Rules { bypasses_migration: true, ..set(6, 2).rules }, ..set(6, 2) };
-    let forwarded = world.node(1).migration.route_writes(ForwardScope::For(OTHER), vec![bypassing]).await;
+    let forwarded = world.node(1).migration.route_writes(&from_other(&world), vec![bypassing]).await;
     assert_eq!(forwarded, [Err(Unavailable::POSTPONED)]);
 }

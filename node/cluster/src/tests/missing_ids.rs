@@ -30,7 +30,13 @@ const HOME: RegionId = RegionId(1);
 struct Others(Answer);
 
 impl RemoteRegions for Others {
-    fn read(&self, region: RegionId, _: Key, _: Projection) -> BoxFuture<'static, Result<Answer, Unavailable>> {
+    fn read(
+        &self,
+        region: RegionId,
+        _: Key,
+        _: Projection,
+        _: Deadline,
+    ) -> BoxFuture<'static, Result<Answer, Unavailable>> {
         let forgotten = Answer::Seen { view: None, token: None, age_ms: 0 };
         let answer = if region == HOME { forgotten } else { self.0.clone() };
         Box::pin(async move { Ok(answer) })
@@ -41,8 +47,9 @@ impl RemoteRegions for Others {
         key: Key,
         projection: Projection,
         _: Intent,
+        deadline: Deadline,
     ) -> BoxFuture<'static, Result<Answer, Unavailable>> {
-        self.read(region, key, projection)
+        self.read(region, key, projection, deadline)
     }
     fn regions(&self) -> Vec<RegionId> {
         vec![HOME, RegionId(2)]
@@ -233,7 +240,7 @@ async fn a_plain_set_finds_the_session_of_a_region_that_answers_although_its_str
 struct Failing(Unavailable);
 
 impl RemoteRegions for Failing {
-    fn read(&self, _: RegionId, _: Key, _: Projection) -> BoxFuture<'static, Result<Answer, Unavailable>> {
+    fn read(&self, _: RegionId, _: Key, _: Projection, _: Deadline) -> BoxFuture<'static, Result<Answer, Unavailable>> {
         Box::pin(std::future::ready(Err(self.0.clone())))
     }
     fn regions(&self) -> Vec<RegionId> {
@@ -267,12 +274,19 @@ fn with_fenced(regions: &[RegionId]) -> ControlState {
 struct Hanging;
 
 impl RemoteRegions for Hanging {
-    fn read(&self, region: RegionId, _: Key, _: Projection) -> Asked<Answer> {
+    fn read(&self, region: RegionId, _: Key, _: Projection, _: Deadline) -> Asked<Answer> {
         let forgotten = Answer::Seen { view: None, token: None, age_ms: 0 };
         if region == HOME { std::future::ready(Ok(forgotten)).boxed() } else { std::future::pending().boxed() }
     }
-    fn lease(&self, region: RegionId, key: Key, projection: Projection, _: Intent) -> Asked<Answer> {
-        self.read(region, key, projection)
+    fn lease(
+        &self,
+        region: RegionId,
+        key: Key,
+        projection: Projection,
+        _: Intent,
+        deadline: Deadline,
+    ) -> Asked<Answer> {
+        self.read(region, key, projection, deadline)
     }
     fn regions(&self) -> Vec<RegionId> {
         vec![HOME, RegionId(2)]
@@ -332,11 +346,18 @@ struct Reserving {
 }
 
 impl RemoteRegions for Reserving {
-    fn read(&self, _: RegionId, _: Key, _: Projection) -> BoxFuture<'static, Result<Answer, Unavailable>> {
+    fn read(&self, _: RegionId, _: Key, _: Projection, _: Deadline) -> BoxFuture<'static, Result<Answer, Unavailable>> {
         self.metadata.send_if_modified(|known| known.replace(self.later.clone()).is_some());
         Box::pin(std::future::ready(Ok(Answer::Seen { view: None, token: None, age_ms: 0 })))
     }
-    fn lease(&self, _: RegionId, _: Key, _: Projection, _: Intent) -> BoxFuture<'static, Result<Answer, Unavailable>> {
+    fn lease(
+        &self,
+        _: RegionId,
+        _: Key,
+        _: Projection,
+        _: Intent,
+        _: Deadline,
+    ) -> BoxFuture<'static, Result<Answer, Unavailable>> {
         self.metadata.send_if_modified(|known| known.replace(self.later.clone()).is_some());
         Box::pin(std::future::ready(Ok(Answer::Leased { view: None, token: None, rivals: [].into() })))
     }
@@ -419,7 +440,7 @@ async fn a_region_without_a_lease_does_not_trust_its_metadata_that_no_other_has_
 struct RolledBack;
 
 impl RemoteRegions for RolledBack {
-    fn read(&self, _: RegionId, _: Key, _: Projection) -> BoxFuture<'static, Result<Answer, Unavailable>> {
+    fn read(&self, _: RegionId, _: Key, _: Projection, _: Deadline) -> BoxFuture<'static, Result<Answer, Unavailable>> {
         Box::pin(tokio::time::sleep(Duration::from_secs(1)).map(|()| Err(Unavailable::POSTPONED)))
     }
     fn regions(&self) -> Vec<RegionId> {

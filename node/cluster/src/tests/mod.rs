@@ -36,6 +36,7 @@ use crate::{
         join::{self, JoinError, NotJoinedYet},
     },
     node::RegionNode,
+    routing::Deadline,
     routing::RemoteRegions,
     rpc::messages::join::JoinQuestion,
 };

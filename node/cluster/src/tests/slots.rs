@@ -223,7 +223,11 @@ async fn a_shard_tells_where_a_slot_is_without_logging_what_was_asked() {
     let applied = held.group.machine().applied();
     // The shard must not log the write to find that out. By the time that the entry is applied the slot may have come
     // back, and a session whose copy is still on its way would seem to be missing.
-    let written = node.store.propose.write(&held, ForwardScope::World, WriteBatch::new(&[set(7, 1)])).await;
+    let written = node
+        .store
+        .propose
+        .write(&held, ForwardScope::World, WriteBatch::new(&[set(7, 1)]), Deadline::open(&node.host.env))
+        .await;
     assert!(matches!(written.as_deref(), Ok([Outcome::Refused(Refusal::SlotMoved { .. })])), "{written:?}");
     assert_eq!(held.group.machine().applied(), applied);
 }

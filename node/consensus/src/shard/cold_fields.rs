@@ -4,7 +4,7 @@ use super::{Sessions, engine_rows, write_waits::Period};
 use crate::trace::{Reason, waiting};
 use parking_lot::Mutex;
 use sojourn_core::{
-    Answer, Command, Fields, Key, Life, NamespaceId, Query, Record, Stamp, State,
+    Answer, Command, Fields, Key, NamespaceId, Query, Record, Stamp, State,
     query::Filter,
     state::{ColdSession, EVICTION_LOOKS_MAX},
 };
@@ -91,12 +91,7 @@ impl Sessions {
 
     /// Whether a read would wait for the disk or for the log, or would return more than `bytes_max`.
     pub fn is_slow(&self, now: Stamp, query: &Query, bytes_max: u64) -> bool {
-        query.session().is_some_and(|(key, projection)| {
-            self.record(key).filter(|record| record.life == Life::Live).is_some_and(|record| {
-                !record.is_live(now)
-                    || projection.needs_fields() && (record.is_cold() || record.body_bytes() > bytes_max)
-            })
-        })
+        self.state.read().is_slow(now, query, bytes_max)
     }
 
     /// Answers a query for the sessions of slots that are moving, with all fields.

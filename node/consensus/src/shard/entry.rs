@@ -16,8 +16,12 @@ pub struct WriteBatch {
     bytes: Bytes,
     /// The sessions that the commands name.
     keys: Arc<[Key]>,
-    /// The commands, if all of them might be mere touches, which need not be logged.
-    touches: Option<Arc<[Command]>>,
+    /// The commands, so that the leader can plan them without decoding. Bulk work does without.
+    commands: Option<Arc<[Command]>>,
+    /// Whether they were decoded from `bytes`.
+    was_received: bool,
+    /// Whether all of them might be mere touches, which need not be logged.
+    may_touch: bool,
     /// See [`WriteBatch::needs_lease`].
     is_told: bool,
     /// See [`WriteBatch::delay_max`].
@@ -35,17 +39,21 @@ pub struct WriteBatch {
 impl WriteBatch {
     /// A batch of `commands`.
     pub fn new(commands: &[Command]) -> Self {
-        let mut out = Writer::default();
-        out.reserve(128 * commands.len());
-        commands.iter().for_each(|command| command.put(&mut out));
-        Self::of(commands, out.into_bytes().into())
+        let batch = Self::of(commands, encode_commands(commands));
+        Self { commands: batch.may_touch.then(|| commands.into()), ..batch }
+    }
+
+    /// The same, which keeps them beside their bytes.
+    pub fn sharing(commands: Arc<[Command]>) -> Self {
+        let batch = Self::of(&commands, encode_commands(&commands));
+        Self { commands: Some(commands), ..batch }
     }
 
     fn of(commands: &[Command], bytes: Bytes) -> Self {
         let mut keys = Vec::with_capacity(commands.len());
         commands.iter().for_each(|command| command.push_keys(&mut keys));
         let keys = keys.into_iter().cloned().collect();
-        let touches = commands.iter().all(|command| touch::may_touch(&command.op)).then(|| commands.into());
+        let may_touch = commands.iter().all(|command| touch::may_touch(&command.op));
         let is_told = !commands.iter().all(|command| command.op.is_of_shard());
         let settles = commands.iter().find_map(|command| match command.op {
             Op::Settle { home, .. } => Some(home),
@@ -59,7 +67,9 @@ impl WriteBatch {
             count,
             bytes,
             keys,
-            touches,
+            commands: None,
+            was_received: false,
+            may_touch,
             is_told,
             delay_max: Duration::ZERO,
             settles,
@@ -72,7 +82,7 @@ impl WriteBatch {
     /// Also logs the deadlines of these sessions that the leader has only in memory, before the commands.
     pub fn absorbing(mut self, keys: &[Key]) -> Self {
         self.keys = self.keys.iter().chain(keys).cloned().collect();
-        self.touches = None;
+        self.may_touch = false;
         self
     }
 
@@ -90,17 +100,36 @@ impl WriteBatch {
         let mut reader = Reader::in_version(version, &bytes);
         let commands: Result<Vec<Command>, _> = (0..count).map(|_| Command::take(&mut reader)).collect();
         match commands.and_then(|commands| reader.finish().map(|()| commands)) {
-            Ok(commands) if version == FORMAT_VERSION => Ok(Self::of(&commands, bytes)),
-            Ok(commands) => Ok(Self::new(&commands)),
+            Ok(commands) if version == FORMAT_VERSION => {
+                let batch = Self::of(&commands, bytes);
+                Ok(Self { commands: Some(commands.into()), was_received: true, ..batch })
+            }
+            Ok(commands) => Ok(Self::sharing(commands.into())),
             Err(error) => Err(malformed(&error.to_string())),
         }
     }
 
-    /// Decodes the commands.
-    pub fn commands(&self) -> Vec<Command> {
+    /// The commands.
+    pub fn commands(&self) -> Arc<[Command]> {
+        self.commands.clone().unwrap_or_else(|| self.decode().collect())
+    }
+
+    /// Adds the commands exactly as the other replicas will decode them.
+    pub(super) fn push_logged(&self, logged: &mut Vec<Command>) {
+        match self.commands.as_ref().filter(|_| self.was_received) {
+            Some(commands) => logged.extend_from_slice(commands),
+            None => logged.extend(self.decode()),
+        }
+    }
+
+    pub(super) fn was_received(&self) -> bool {
+        self.was_received
+    }
+
+    fn decode(&self) -> impl Iterator<Item = Command> {
         let mut reader = Reader::new(&self.bytes);
         // They were encoded by this program or checked on arrival, so decoding cannot fail.
-        (0..self.count).map_while(|_| Command::take(&mut reader).ok()).collect()
+        (0..self.count).map_while(move |_| Command::take(&mut reader).ok())
     }
 
     /// The number of commands.
@@ -147,7 +176,7 @@ impl WriteBatch {
 
     /// The commands, if all of them might be mere touches, which need not be logged.
     pub fn touches(&self) -> Option<&Arc<[Command]>> {
-        self.touches.as_ref()
+        self.commands.as_ref().filter(|_| self.may_touch)
     }
 
     /// The encoded commands, in the version of this build.
@@ -167,6 +196,13 @@ impl WriteBatch {
         self.commands().iter().for_each(|command| command.put(&mut out));
         out.finish().map(Into::into)
     }
+}
+
+fn encode_commands(commands: &[Command]) -> Bytes {
+    let mut out = Writer::default();
+    out.reserve(128 * commands.len());
+    commands.iter().for_each(|command| command.put(&mut out));
+    out.into_bytes().into()
 }
 
 /// What a log entry holds.

@@ -10,6 +10,7 @@
 
 use super::{Sessions, WriteError, entry::WriteBatch};
 use parking_lot::RwLock;
+use smallvec::SmallVec;
 use sojourn_core::{Key, NamespaceId, Outcome, Refusal, RegionId, State, control::FailoverMode, lease::Lease};
 use sojourn_storage::env::{Clock, millis};
 use std::{
@@ -111,11 +112,14 @@ pub enum Claim {
     /// The leases for these home regions under these epochs.
     Leased {
         /// The home regions of the sessions for which the shard acted, with their epochs.
-        acting: Vec<(RegionId, u32)>,
+        acting: SmallVec<[(RegionId, u32); 2]>,
         /// A home region for which the shard did not act, and the roles that it had.
         other: Option<(RegionId, Roles)>,
     },
 }
+
+/// The home regions of some sessions. Mostly there is one.
+type Homes = SmallVec<[Option<RegionId>; 1]>;
 
 /// The home regions for which a shard acts, and the highest epoch that it has promised.
 type Roles = (BTreeMap<RegionId, u32>, Option<u32>);
@@ -143,7 +147,7 @@ impl Sessions {
         match batch.settles() {
             // The shard that acts for this home region answers, even if one of the sessions has moved to another home
             // region since.
-            Some(home) => self.claim_on(leases, |_| vec![Some(home)]),
+            Some(home) => self.claim_on(leases, |_| Homes::from([Some(home)])),
             None if batch.clears() => self.claim_on(leases, |state| homes_of(state, batch.keys())),
             None => self.claim(leases, batch.keys()),
         }
@@ -152,20 +156,20 @@ impl Sessions {
     /// The claim for a result about these sessions.
     pub fn claim(&self, leases: &Leases, keys: &[Key]) -> Claim {
         if !keys.is_empty() && keys.iter().all(|key| leases.is_waived(key)) {
-            return Claim::Leased { acting: Vec::new(), other: None };
+            return Claim::Leased { acting: SmallVec::new(), other: None };
         }
         self.claim_on(leases, |state| homes_of(state, keys))
     }
 
     /// The claim for a result about sessions of these home regions. `None` stands for an unknown session, which may
     /// belong to any home region.
-    fn claim_on(&self, leases: &Leases, homes: impl FnOnce(&State) -> Vec<Option<RegionId>>) -> Claim {
+    fn claim_on(&self, leases: &Leases, homes: impl FnOnce(&State) -> Homes) -> Claim {
         let is_leased = self.leased.load(Ordering::SeqCst);
         if !is_leased && !leases.is_in_doubt() {
             return Claim::Free;
         }
         let state = self.state.read();
-        let (mut acting, mut other) = (Vec::new(), None);
+        let (mut acting, mut other) = (SmallVec::<[_; 2]>::new(), None);
         for home in homes(&state) {
             match home {
                 Some(home) => match state.acts_for(home) {
@@ -191,7 +195,7 @@ impl Sessions {
 
     /// Whether no other region can have written for any home region that this shard acts for.
     pub fn vouches(&self, leases: &Leases) -> bool {
-        self.uphold(leases, &self.claim_on(leases, |_| vec![None])).is_ok()
+        self.uphold(leases, &self.claim_on(leases, |_| Homes::from([None]))).is_ok()
     }
 
     /// Checks whether the result of a read may be returned.
@@ -235,7 +239,7 @@ impl Sessions {
     }
 }
 
-fn homes_of(state: &State, keys: &[Key]) -> Vec<Option<RegionId>> {
+fn homes_of(state: &State, keys: &[Key]) -> Homes {
     keys.iter().map(|key| state.home(key)).collect()
 }
 

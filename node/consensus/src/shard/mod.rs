@@ -15,6 +15,7 @@ mod leader_tasks;
 mod leases;
 mod pending_entry;
 mod proposals;
+mod proposed_entries;
 mod proposer;
 mod proposer_clock;
 mod reads;

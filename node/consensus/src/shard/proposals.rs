@@ -22,6 +22,7 @@ use crate::raft::{Applied, Proposal, RunningGroup};
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
 use sojourn_core::{Bug, Outcome, Stamp};
+use sojourn_proto::wire::FORMAT_VERSION;
 use sojourn_storage::log::Log;
 use std::sync::{
     Arc,
@@ -204,12 +205,16 @@ impl Proposals {
         let ahead = WriteBatch::new(&ahead);
         let batches = std::iter::once(&ahead).chain(batches);
         // Whatever the version does not have was refused before.
-        let Ok(Proposal(proposal)) = entry::encode(self.options.written.now(), self.last_stamp, batches) else {
+        let version = self.options.written.now();
+        let Ok(Proposal(proposal)) = entry::encode(version, self.last_stamp, batches.clone()) else {
             self.waiting.fetch_sub(count, Ordering::Relaxed);
             machine.touches.finish_write(ticket);
             refuse_all(waiters, WriteError::NotYet);
             return None;
         };
+        if version == FORMAT_VERSION && !is_fragmented && batches.clone().any(WriteBatch::was_received) {
+            machine.proposed.push(proposal.clone(), self.last_stamp, batches.cloned().collect());
+        }
         let submitted = async {
             let last = if is_fragmented { Box::pin(self.log_fragments(&proposal)).await? } else { proposal };
             self.group.submit(Proposal(room.held_by(last))).await.map_err(|_| WriteError::Stopped)
@@ -219,6 +224,7 @@ impl Proposals {
             Err(error) => {
                 self.waiting.fetch_sub(count, Ordering::Relaxed);
                 machine.touches.finish_write(ticket);
+                machine.proposed.clear();
                 refuse_all(waiters, error);
                 return None;
             }
@@ -236,7 +242,10 @@ impl Proposals {
             machine.touches.finish_write(ticket);
             match result {
                 Ok(outcomes) => answer_all(&machine, &leases, waiters, outcomes),
-                Err(error) => refuse_all(waiters, error),
+                Err(error) => {
+                    machine.proposed.clear();
+                    refuse_all(waiters, error);
+                }
             }
             usize::try_from(count).unwrap_or(usize::MAX)
         })

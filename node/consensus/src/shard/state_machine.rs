@@ -8,6 +8,7 @@ use super::{
     entry::Entry,
     fragments::{Fragments, Step},
     leases::is_leased,
+    proposed_entries::ProposedEntries,
     touches::{Inherited, Intervals, Touches},
     turnover::{Turnover, TurnoverCounts},
 };
@@ -18,6 +19,7 @@ use sojourn_core::{
     Bug, Command, Effect, Key, NamespaceId, Op, PlantedBugs, Record, RegionId, ShardId, Slot, Stamp, State,
     change_feed::{Feed, FeedId},
     change_stream::{Progress, Source},
+    late_saves::{Basis, Known, RecentDeletes},
     residency::Residency,
     slot_move::SlotStep,
     state::{Answers, Departure, Usage},
@@ -35,13 +37,19 @@ use std::{
         atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering},
     },
 };
-use tokio::sync::{Notify, broadcast, futures::Notified};
+use tokio::{
+    sync::{Notify, broadcast, futures::Notified},
+    time::Instant,
+};
 
 /// The most bytes of recent changes that a replica keeps for followers.
 const FEED_BYTES_MAX: u64 = 4 << 20;
 
 /// How many changes that the engine has are dropped at a time. That takes some ten microseconds.
 const DISCARDED_AT_ONCE: usize = 256;
+
+/// How many deletes a replica remembers for saves that have waited. They take about 1 MB.
+const DELETES_KEPT: usize = 8_192;
 
 /// The version from which on revocations have rows of their own.
 const REVOCATIONS_APART: u8 = 4;
@@ -63,6 +71,9 @@ pub struct Sessions {
     pub(super) touches: Touches,
     turnover: TurnoverCounts,
     endings: Endings,
+    /// Changed under the lock of `state`, so that the two agree.
+    deletes: Mutex<RecentDeletes<Instant>>,
+    pub(super) proposed: ProposedEntries,
     /// Whether the shard has logged that it answers only with a valid lease. Cached here because every request checks
     /// it.
     pub(super) leased: AtomicBool,
@@ -99,6 +110,8 @@ impl Sessions {
             touches: Touches::new(intervals),
             turnover: TurnoverCounts::default(),
             endings: Endings::default(),
+            deletes: Mutex::new(RecentDeletes::new(DELETES_KEPT)),
+            proposed: ProposedEntries::default(),
             leased: AtomicBool::new(false),
             written: AtomicU8::new(FORMAT_VERSION),
             fragments: Mutex::default(),
@@ -184,6 +197,17 @@ impl Sessions {
         self.endings.of(key)
     }
 
+    /// What this node knew of `key` when a request `arrived`.
+    pub fn known_at(&self, arrived: Instant, key: &Key) -> Known {
+        let state = self.state.read();
+        self.deletes.lock().known_at(arrived, key, state.record(key).as_deref())
+    }
+
+    /// Notes that a reply has shown a session to be deleted. It may have overtaken this replica.
+    pub fn note_deleted(&self, session: Basis) {
+        self.deletes.lock().note(session, Instant::now());
+    }
+
     /// How many sessions have been created in each namespace, of those that [`Self::turnover`] counts.
     pub fn created_in(&self) -> BTreeMap<NamespaceId, u64> {
         self.turnover.created_in()
@@ -244,7 +268,10 @@ impl Machine for Sessions {
     type Loading = LoadingSessions;
 
     fn read(&self, proposal: &Proposal) -> io::Result<Step> {
-        self.fragments.lock().read(proposal)
+        match self.proposed.take(proposal) {
+            Some(entry) => Ok(Step::Entry(entry)),
+            None => self.fragments.lock().read(proposal),
+        }
     }
 
     async fn warm(&self, step: &Step) -> io::Result<()> {
@@ -283,6 +310,10 @@ impl Machine for Sessions {
                 outcome
             };
             let outcomes = commands.into_iter().map(apply).collect();
+            effects.iter().filter_map(|effect| effect.deleted).for_each(|session| self.note_deleted(session));
+            if !turned.is_empty() {
+                self.deletes.lock().note_gap(Instant::now());
+            }
             // Recorded under the state's lock: whoever sees that the served slots have changed also sees from which
             // entry on.
             let is_confined = state.residency().version != residency;
@@ -368,6 +399,7 @@ impl Machine for Sessions {
         self.written.store(version, Ordering::Relaxed);
         *self.fragments.lock() = fragments;
         let before = mem::replace(&mut *state, loaded);
+        self.deletes.lock().note_gap(Instant::now());
         self.leased.store(is_leased(&state), Ordering::SeqCst);
         self.feed.lock().skip(index);
         self.cold_fields.make_room(&mut state);

@@ -83,7 +83,8 @@ pub struct Wait {
 /// The waits of one request. Together they are not longer than the request took: what was waited for at the same time shares it.
 #[derive(Debug, Default)]
 pub(super) struct Waits {
-    noted: Vec<Wait>,
+    /// Under load most requests have one.
+    noted: smallvec::SmallVec<[Wait; 1]>,
     total: Duration,
 }
 
@@ -132,7 +133,7 @@ impl Waits {
     /// The longest ones first.
     pub fn into_sorted(mut self) -> Vec<Wait> {
         self.noted.sort_by_key(|wait| std::cmp::Reverse(wait.took));
-        self.noted
+        self.noted.into_vec()
     }
 }
 

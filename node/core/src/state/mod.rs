@@ -17,7 +17,6 @@ pub mod cross_shard_rename;
 mod cutoffs;
 mod deadlines;
 mod deduplication;
-mod delayed_writes;
 mod departed;
 mod digests;
 mod dirty_records;
@@ -27,6 +26,7 @@ mod hashes;
 mod home_listing;
 mod index;
 mod last_use;
+mod late_saves;
 mod legacy;
 mod lifetimes;
 mod listings;
@@ -161,6 +161,8 @@ pub struct Effect {
     pub told: bool,
     /// Whether the session is new under this key.
     pub created: bool,
+    /// The session that was deleted under this key, if the change shows one.
+    pub deleted: Option<crate::late_saves::Basis>,
     /// Which fields changed, if the session was large and still is, and most did not.
     pub edited: Option<Arc<Edited>>,
 }
@@ -298,7 +300,7 @@ impl State {
         self.last_stamp = stamp;
         self.collect_tombstones(stamp);
         self.answers.sweep(self.edition < Edition::Format4 || self.plants.has(Bug::AnswersShareRoom));
-        let Command { request, key, rules, touched, op } = command;
+        let Command { request, key, rules, touched, based_on, op } = command;
         let recalled = self.answers.recall(request);
         if matches!(recalled, Recall::Known(_)) && self.answers.footprint(request).is_some() {
             // The result has travelled with the session. Only its primary knows which leases and regions a reply must wait for.
@@ -320,7 +322,8 @@ impl State {
         if let Some(refusal) = refusal {
             return Outcome::Refused(refusal);
         }
-        let rules = self.rules_after_delay(rules, &key, &op);
+        let based_on = self.named_by_clock(&rules, &key, &op).unwrap_or(based_on);
+        let rules = self.rules_if_late(rules, &based_on, &key, &op);
         let rules = if self.plants.has(Bug::OtherWaysRevive) { rules_that_revive(rules, &op) } else { rules };
         let mut context = ApplyContext { state: self, stamp, command_rules: rules, rules, is_save: false, effects };
         if let Some(deadline) = touched {
@@ -338,7 +341,7 @@ impl State {
             .map(Vec::from_iter);
         let named = is_tracked.then(|| several.as_deref().unwrap_or(std::slice::from_ref(&key)));
         let (first, has_steps) = (context.effects.len(), matches!(op, Op::Exec { .. } | Op::Prepared { .. }));
-        let checked = context.check_not_late(&key, &op).and_then(|()| context.check_readable(&key, &op));
+        let checked = context.check_not_late(&based_on, &key, &op).and_then(|()| context.check_readable(&key, &op));
         let outcome = checked.and_then(|()| context.run(&key, op));
         let outcome = outcome.unwrap_or_else(Outcome::Refused);
         if is_tracked && has_steps {

@@ -153,7 +153,11 @@ mod tests {
         fn tell(&mut self, sequence: u64, id: &str, op: Op, effects: &mut Vec<Effect>) -> Outcome {
             let request = Request { origin: 7, sequence, settled: 0 };
             let rules = Policy { size_bytes_max: 100, ..Policy::default() }.rules(false);
-            self.0.apply(NOW, Command { request, key: key(id), rules, touched: None, op }, effects)
+            self.0.apply(
+                NOW,
+                Command { request, key: key(id), rules, touched: None, based_on: Vec::new(), op },
+                effects,
+            )
         }
 
         fn version(&self, id: &str) -> Option<Version> {

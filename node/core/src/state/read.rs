@@ -121,9 +121,22 @@ impl State {
         (!self.serves(slot)).then(|| Answer::SlotMoved { to: self.served_by(slot) })
     }
 
+    /// Whether a read would wait for the disk or for the log, or would return more than `bytes_max`.
+    pub fn is_slow(&self, now: Stamp, query: &Query, bytes_max: u64) -> bool {
+        let Some((key, projection)) = query.session() else { return false };
+        self.records.summary(key).is_some_and(|record| {
+            let is_large = projection.needs_fields() && (record.is_cold || record.bytes > bytes_max);
+            record.deadline.is_some_and(|deadline| deadline <= now || is_large)
+        })
+    }
+
+    /// The home region of a session that is frozen for a move.
+    pub fn frozen_home(&self, key: &Key) -> Option<crate::RegionId> {
+        self.records.frozen(key).map(|record| record.home)
+    }
+
     fn get(&self, now: Stamp, touched: Touched<'_>, key: &Key, projection: &Projection) -> (Answer, Option<Key>) {
-        let Some((record, last_use)) = &self.records.get_with_use(key).filter(|(record, _)| record.life == Life::Live)
-        else {
+        let Some((record, last_use)) = &self.records.look(key).filter(|(record, _)| record.life == Life::Live) else {
             return (Answer::Record(None), None);
         };
         if is_overdue(now, touched, key, record) {

@@ -116,7 +116,15 @@ impl State {
         let footprint = self.answers.footprint(request).filter(|footprint| footprint.region != self.region);
         effects.extend(footprint.iter().flat_map(|footprint| &footprint.keys).filter_map(|(key, _)| {
             let record = self.records.get(key).filter(|record| self.orders(key, record))?;
-            Some(Effect { key: key.clone(), event: Event::Touched, record, told: true, created: false, edited: None })
+            Some(Effect {
+                key: key.clone(),
+                event: Event::Touched,
+                record,
+                told: true,
+                created: false,
+                deleted: None,
+                edited: None,
+            })
         }));
     }
 }

@@ -11,13 +11,14 @@ mod tests;
 use super::last_use::LastUse;
 use crate::{
     Token,
-    ids::{Key, NamespaceId, RegionId, Slot, position},
+    ids::{Key, NamespaceId, RegionId, Slot, Stamp, position},
     key_leases::version_of,
     residency::Residency,
     session::{Life, Record},
 };
 use packing::PackedRecord;
 use std::{
+    borrow::Cow,
     collections::{BTreeMap, btree_map::Entry},
     ops::{Bound, RangeBounds},
     sync::{Arc, Mutex, PoisonError},
@@ -33,6 +34,15 @@ pub(super) struct Records {
     shared: BTreeMap<Key, (Arc<Record>, LastUse)>,
     /// Filled by readers.
     sums: Mutex<Sums>,
+}
+
+/// See [`Records::summary`].
+pub(super) struct Summary {
+    /// `None` for a tombstone.
+    pub deadline: Option<Stamp>,
+    pub is_cold: bool,
+    /// About the size of its fields, if they are in memory.
+    pub bytes: u64,
 }
 
 impl Records {
@@ -60,6 +70,28 @@ impl Records {
             Some((packed, last_use)) => Some((packed.unpack(), last_use)),
             None => self.shared.get(key).map(|(record, last_use)| (record.clone(), last_use)),
         }
+    }
+
+    /// The same for a reader that keeps nothing, which saves an allocation.
+    pub fn look(&self, key: &Key) -> Option<(Cow<'_, Record>, &LastUse)> {
+        match self.find_packed(key) {
+            Some((packed, last_use)) => Some((Cow::Owned(packed.to_record()), last_use)),
+            None => self.shared.get(key).map(|(record, last_use)| (Cow::Borrowed(&**record), last_use)),
+        }
+    }
+
+    /// What decides how fast a record is read. This copies nothing.
+    pub fn summary(&self, key: &Key) -> Option<Summary> {
+        self.find_packed(key).map(|(packed, _)| packed.summary()).or_else(|| {
+            let (record, _) = self.shared.get(key)?;
+            let deadline = (record.life == Life::Live).then(|| record.deadline());
+            Some(Summary { deadline, is_cold: record.is_cold(), bytes: record.body_bytes() })
+        })
+    }
+
+    /// The record under `key` if it is frozen for a move. Those are never packed.
+    pub fn frozen(&self, key: &Key) -> Option<&Record> {
+        self.shared.get(key).map(|(record, _)| &**record).filter(|record| record.is_frozen())
     }
 
     /// Whether somebody else holds the memory of this record, so that replacing it would free nothing.

@@ -498,7 +498,17 @@ fn any_history() -> impl Strategy<Value = Vec<(u64, Command)>> {
         let command = |(after, id, sequence, op): (u64, u64, u64, Op)| {
             stamp += after;
             let request = Request { origin: 5, sequence, settled: 0 };
-            (stamp, Command { request, key: key(&format!("{{t}}{id}")), rules: rules(), touched: None, op })
+            (
+                stamp,
+                Command {
+                    request,
+                    key: key(&format!("{{t}}{id}")),
+                    rules: rules(),
+                    touched: None,
+                    based_on: Vec::new(),
+                    op,
+                },
+            )
         };
         steps.into_iter().map(command).collect()
     })

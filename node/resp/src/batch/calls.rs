@@ -7,7 +7,7 @@ use futures::{
     future::{BoxFuture, FutureExt},
     stream::{FuturesUnordered, StreamExt},
 };
-use sojourn_cluster::backend::{Read, Results, Unavailable, only};
+use sojourn_cluster::backend::{Read, Reading, Results, Unavailable, only};
 use sojourn_core::{Answer, Command, Op, Outcome, Refusal};
 use std::{
     mem::take,
@@ -28,6 +28,8 @@ pub type Address = (usize, usize);
 /// The calls that a connection has in flight.
 pub struct Calls {
     direct: Option<(Address, Direct)>,
+    /// That of [`Direct::Read`], or else the last one.
+    reading: Reading,
     running: FuturesUnordered<BoxFuture<'static, Vec<(Address, Response)>>>,
     report: UnboundedSender<(Address, Response)>,
     /// Responses whose call still waits for another region. They come once more when it ends.
@@ -36,14 +38,14 @@ pub struct Calls {
 
 /// The call of a single read or write that started alone, as most do. The connection polls it itself, without a queue or a channel.
 enum Direct {
-    Read(BoxFuture<'static, Results<Answer>>),
+    Read,
     Write(BoxFuture<'static, Results<Outcome>>),
 }
 
 impl Direct {
-    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Response> {
+    fn poll(&mut self, reading: &mut Reading, context: &mut Context<'_>) -> Poll<Response> {
         match self {
-            Self::Read(call) => call.as_mut().poll(context).map(|answers| Response::Answer(only(answers))),
+            Self::Read => reading.poll(context).map(Response::Answer),
             Self::Write(call) => call.as_mut().poll(context).map(|outcomes| Response::Outcome(only(outcomes))),
         }
     }
@@ -52,7 +54,13 @@ impl Direct {
 impl Default for Calls {
     fn default() -> Self {
         let (report, early) = unbounded();
-        Self { direct: None, running: FuturesUnordered::new(), report, early }
+        Self {
+            direct: None,
+            reading: Reading::new(std::future::pending()),
+            running: FuturesUnordered::new(),
+            report,
+            early,
+        }
     }
 }
 
@@ -60,7 +68,10 @@ impl Calls {
     /// Starts the only command of a connection, if it is a single read or write. Returns whether it has.
     pub fn start_direct(&mut self, server: &Server, address: Address, work: &mut Work) -> bool {
         let call = match work {
-            Work::Reads(reads, ..) if reads.len() == 1 => Direct::Read(server.backend.read(take(reads))),
+            Work::Reads(reads, ..) if reads.len() == 1 => {
+                server.backend.read_in(reads.remove(0), &mut self.reading);
+                Direct::Read
+            }
             // The save of a user's session may have to be repeated.
             Work::Writes(commands, _) if commands.len() == 1 && user_of(&commands[0]).is_none() => {
                 Direct::Write(server.backend.write(take(commands)))
@@ -140,7 +151,7 @@ impl Calls {
     /// Passes on the responses that have come. Returns whether some were early.
     pub fn poll(&mut self, context: &mut Context<'_>, mut receive: impl FnMut(Address, Response)) -> bool {
         if let Some((address, call)) = &mut self.direct
-            && let Poll::Ready(response) = call.poll(context)
+            && let Poll::Ready(response) = call.poll(&mut self.reading, context)
         {
             receive(*address, response);
             self.direct = None;

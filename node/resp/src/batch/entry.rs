@@ -14,7 +14,7 @@ use crate::{
     session::Session,
 };
 use futures::future::BoxFuture;
-use sojourn_cluster::backend::Read;
+use sojourn_cluster::backend::{Few, Read};
 use sojourn_core::{Command, Expiry, Key, Op};
 use std::{
     hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
@@ -36,6 +36,8 @@ pub struct Entry {
     /// When the batch first looked at it, and how long it took from then.
     pub since: Option<Instant>,
     pub took: Duration,
+    /// The earliest time at which its client can have sent it.
+    pub sent_after: Option<Instant>,
 }
 
 /// Requests are taken out when they start.
@@ -46,7 +48,7 @@ pub enum Work {
     Failed(Error),
     Writes(Vec<Command>, OnWrite),
     /// With the keys, if the client may keep copies that this node cannot invalidate.
-    Reads(Vec<Read>, OnRead, Vec<Option<Key>>),
+    Reads(Few<Read>, OnRead, Vec<Option<Key>>),
     /// The task runs unless another region runs the program.
     Task(Option<BoxFuture<'static, Result<Reply, Error>>>, Option<Arc<Program>>),
 }
@@ -64,6 +66,7 @@ impl Entry {
             is_running: false,
             since: None,
             took: Duration::ZERO,
+            sent_after: None,
         }
     }
 
@@ -76,6 +79,7 @@ impl Entry {
             }
             Plan::Reads(reads, on) => {
                 let keys = || reads.iter().map(|read| read.query.key());
+                context.server.caller.note_reads(keys().flatten());
                 let named = if keys().all(|key| key.is_some()) { Keys::of(keys().flatten()) } else { Keys::All };
                 // Without other regions, every call reads a shard atomically.
                 let is_atomic = context.has_regions && matches!(named, Keys::Several(_));

@@ -73,7 +73,7 @@ fn join(call: &mut Call<'_>, topic: Topic) -> Planned {
     for name in call.args.from(1).iter() {
         let name = Bytes::copy_from_slice(name);
         if call.session.topics(topic).insert((namespace, name.clone())) {
-            let (hub, backend) = (&call.server.hub, &call.server.backend);
+            let (hub, backend) = (&call.server.hub, &call.server.region);
             hub.subscribe(backend, topic, namespace, name.clone(), &call.session.client);
         }
         tell_joined(call, Some(&name));

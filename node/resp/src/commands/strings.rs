@@ -118,6 +118,11 @@ pub const COMMANDS: &[Spec] = &[
 
 fn get(call: &mut Call<'_>) -> Planned {
     let key = call.key(1)?;
+    if !call.session.merges_saves() {
+        // A function that captures nothing takes no allocation.
+        let tell = |reply: &mut Reply, view| tell_value(reply, command_plan::of_kind(Kind::String, view)?);
+        return Ok(Plan::view(key, Projection::Whole, tell));
+    }
     let mut notes = Notes::new(call, slice::from_ref(&key));
     Ok(Plan::view_of(Kind::String, key, Projection::Whole, move |reply, view| tell_value(reply, notes.add(view))))
 }

@@ -74,7 +74,7 @@ fn tracking(call: &mut Call<'_>) -> Planned {
              without BCAST",
         ));
     }
-    call.server.hub.track(&call.server.backend, &call.session.client, namespace, &modes, &topology);
+    call.server.hub.track(&call.server.region, &call.session.client, namespace, &modes, &topology);
     call.session.tracking = Some(Box::new(modes));
     call.ok()
 }

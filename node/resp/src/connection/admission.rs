@@ -7,16 +7,14 @@ mod rate_limit;
 
 use super::{Connection, End, GIVES_UP_AFTER, LEFT_BYTES_MAX, READ_BYTES, READ_BYTES_MIN, backlog::Backlog};
 use crate::{batch::Batch, call, priority, requests::Run, session::ReplyMode};
-use futures::FutureExt;
-use sojourn_cluster::backend::admit::scheduler::CHECK_EVERY;
+use sojourn_cluster::backend::{admit::scheduler::CHECK_EVERY, caller::Delay};
 use sojourn_core::{
     NamespaceId,
     admission::{Demand, Priority, READ_DEADLINE, TURN_COST_MAX, cost},
 };
 use std::{sync::Arc, time::Duration};
 use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite},
-    task::coop::unconstrained,
+    io::{AsyncRead, AsyncWrite},
     time::{Instant, sleep_until},
 };
 
@@ -32,9 +30,6 @@ const SHARED_TURN_COST_MAX: u32 = 64;
 /// How long the first part of a pipeline waits for the rest, so that they share a log entry and a round trip.
 const GATHER_FOR: Duration = Duration::from_millis(2);
 
-/// A logout may have overtaken a save that has queued for so long.
-const OVERTAKEN_AFTER: Duration = Duration::from_millis(100);
-
 /// Refusing takes time too, so the task yields after so many.
 const REFUSALS_AT_ONCE: u32 = 64;
 
@@ -44,7 +39,7 @@ pub struct Turns {
     /// What is left of the present turn.
     left: u32,
     /// The bytes of all earlier requests.
-    offset: u64,
+    pub offset: u64,
     mean_request_bytes: usize,
     /// Only once it has had to queue.
     backlog: Option<Box<Backlog>>,
@@ -60,7 +55,7 @@ impl Turns {
     pub fn end(&mut self) {
         self.left = 0;
         if let Some(backlog) = &mut self.backlog {
-            (backlog.waiting_since, backlog.guarded_since) = (None, None);
+            backlog.waiting_since = None;
         }
     }
 
@@ -185,13 +180,10 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
         self.turns.left = cost;
         let Some(backlog) = &mut self.turns.backlog else { return };
         (backlog.seniority, backlog.waiting_since) = Default::default();
-        // An import means to write its keys, whoever has deleted them.
-        let own = backlog.arrival(self.turns.offset).filter(|arrived| {
-            arrived.elapsed() >= OVERTAKEN_AFTER && (requests < 4 * BULK_MIN || backlog.is_open_loop())
-        });
-        let since = backlog.guarded_since.filter(|_| self.batch.may_write_later()).or(own);
-        if std::mem::replace(&mut backlog.guarded_since, since) != since {
-            self.failover.set_held_since(since);
+        // Logouts overtake requests that are put off until another check. An import means to write its keys, whoever has deleted them.
+        let is_late = backlog.arrival(self.turns.offset).is_some_and(|arrived| arrived.elapsed() >= CHECK_EVERY);
+        if is_late && (requests < 4 * BULK_MIN || backlog.is_open_loop()) {
+            self.server.caller.note_waiting(Delay::Queue);
         }
     }
 
@@ -238,7 +230,6 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
                 }
             }
         }
-        self.failover.prolong_delay(began);
         self.session.refresh(&server.backend.region());
         Ok(())
     }
@@ -256,10 +247,8 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
         let bytes_max = if self.server.buffers.has_room() { LEFT_BYTES_MAX } else { READ_BYTES };
         let mut is_open = true;
         while is_open && self.input.len() < bytes_max {
-            self.input.reserve(READ_BYTES_MIN / 4);
-            match unconstrained(self.stream.read_buf(&mut self.input)).now_or_never() {
-                Some(Ok(bytes @ 1..)) => self.server.stats.bytes_in.add(bytes as u64),
-                Some(_) => is_open = false,
+            match self.read_waiting() {
+                Some(bytes) => is_open = bytes > 0,
                 None => break,
             }
         }

@@ -26,8 +26,6 @@ pub struct Backlog {
     pub seniority: [Option<Seniority>; Priority::ALL.len()],
     /// Since when the connection has been waiting for its next turn.
     pub waiting_since: Option<Instant>,
-    /// Since when the commands in the batch had queued, if their saves need the guard against logouts.
-    pub guarded_since: Option<Instant>,
     pub refusals: u32,
 }
 

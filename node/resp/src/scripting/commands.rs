@@ -15,7 +15,7 @@ use crate::{
 };
 use bytes::Bytes;
 use sojourn_cluster::{
-    backend::{Read, Topology, failover_wait::FailoverWait},
+    backend::{Read, Topology},
     drafting::{Changes, Draft},
 };
 use sojourn_core::{Command, Key, NamespaceId, Projection, ShardId, Slot};
@@ -58,8 +58,6 @@ pub struct Commands {
     pub is_remote: bool,
     server: Arc<Server>,
     runtime: Handle,
-    /// That of the client's connection, whose task-local does not reach the script's thread.
-    failover: Option<FailoverWait>,
     topology: Arc<Topology>,
     /// The sessions that the client has named for the present script.
     declared: Vec<Key>,
@@ -85,7 +83,6 @@ impl Commands {
             session,
             server,
             runtime: Handle::current(),
-            failover: FailoverWait::current(),
             declared: Vec::new(),
             shard: beside.map(|key| topology.shard_of(key)),
             topology,
@@ -185,7 +182,11 @@ impl Commands {
         match plan {
             Plan::Done => Ok(()),
             Plan::Writes(commands, on) => self.write(commands, on, reply),
-            Plan::Reads(reads, on) => self.read(reads, on, reply),
+            Plan::Reads(reads, on) => {
+                let checked = reads.iter().filter(|_| spec.name == "exists").filter_map(|read| read.query.key());
+                checked.for_each(|key| self.draft.note_checked(key));
+                self.read(reads.into_vec(), on, reply)
+            }
             Plan::Decide(decision) => {
                 self.fetch(decision.keys.iter().collect())?;
                 let bytes = usize::try_from(decision.change(&mut self.draft, reply)?).unwrap_or(usize::MAX);
@@ -275,10 +276,7 @@ impl Commands {
     }
 
     fn wait_for<T>(&self, read: impl Future<Output = T>) -> T {
-        without_slot(|| match &self.failover {
-            Some(connection) => self.runtime.block_on(connection.scope(read)),
-            None => self.runtime.block_on(read),
-        })
+        without_slot(|| self.runtime.block_on(read))
     }
 
     fn refuse<T>(&mut self, error: Error) -> Result<T, Error> {

@@ -299,6 +299,7 @@ mod tests {
             key: Key::new(NamespaceId(0), &[b'k'; 37]).expect("a key"),
             rules: Policy::default().rules(false),
             touched: None,
+            based_on: Vec::new(),
             op: Op::Set { value, expiry, condition, get: false, owner: None },
         };
         let besides = WriteBatch::new(&[command]).bytes().len() as f64 - 1_024.0;

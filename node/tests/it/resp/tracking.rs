@@ -187,7 +187,14 @@ async fn the_end_of_a_session_is_told(region: &Region) {
     reader.ask("GET login").await;
     let key = Key::new(DEFAULT_NAMESPACE, b"login").expect("an id");
     let op = Op::Revoke { user: b"ada".as_slice().into(), epoch: 1, count_max: 10 };
-    let revoke = Command { request: Request::default(), key, rules: policy.rules(false), touched: None, op };
+    let revoke = Command {
+        request: Request::default(),
+        key,
+        rules: policy.rules(false),
+        touched: None,
+        based_on: Vec::new(),
+        op,
+    };
     region.node(0).store.write(vec![revoke]).await.pop().expect("an outcome").expect("the region answers");
     expect_invalid(&mut reader, "login").await;
     reader.expect("GET login", "_").await;

@@ -83,7 +83,8 @@ impl Region {
         let (expiry, condition) = (Expiry::Default, Condition::Always);
         let set = Op::Set { value: Box::from(&b"v"[..]), expiry, condition, get: false, owner: None };
         for op in [set, Op::Destroy] {
-            let command = Command { request: Request::default(), key: key(id), rules, touched: None, op };
+            let command =
+                Command { request: Request::default(), key: key(id), rules, touched: None, based_on: Vec::new(), op };
             let write = async || self.any().store.write(vec![command.clone()]).await.pop().expect("one");
             let outcome = until_available(write).await;
             assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");

@@ -281,6 +281,11 @@ impl Region {
         self.members[at].alive.as_ref().expect("a living node").node()
     }
 
+    /// A node that is alive, with its runtime.
+    pub fn process(&self, at: usize) -> &Node {
+        self.members[at].alive.as_ref().expect("it is alive")
+    }
+
     /// Where a node takes Redis clients.
     pub fn resp(&self, at: usize) -> SocketAddr {
         self.members[at].config.listen.resp

@@ -50,6 +50,11 @@ impl Node {
         self.running.node()
     }
 
+    /// Runs `work` on its only worker thread, which does nothing else meanwhile.
+    pub async fn on_worker<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        self.runtime.run(async { work() }).await
+    }
+
     /// Stops it as an operator does.
     ///
     /// # Errors

@@ -52,7 +52,6 @@ impl Account {
         let result = join_all(attempts).await.pop().unwrap_or(Err(Failure::InDoubt));
         if let Err(Failure::Refused(error)) = &result
             && !OUTAGE_CODES.iter().any(|code| error.starts_with(code))
-            && !(commands.starts_with("SET cache") && self.run.scenario.may_refuse_refill(error, self.run.now()))
         {
             self.run.report(Symptom::NeedlessRefusal, format!("{commands}: {error}"));
         }

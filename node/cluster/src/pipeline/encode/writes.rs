@@ -6,7 +6,7 @@ use super::{
     prepared::{Plan, answering},
 };
 use crate::{
-    backend::{Backend, Read, Results, Unavailable, asking::as_session},
+    backend::{Backend, Read, Results, Unavailable, asking::as_session, only},
     drafting::{Attempt, until_written},
     pipeline::{Pipeline, rename::rename, reply::Reply},
 };
@@ -59,9 +59,13 @@ impl Pipeline {
         }
         refused.iter().rev().for_each(|(at, _)| drop(commands.remove(*at)));
         let reply = Reply::to_writes(None, &commands);
-        let mut outcomes = reply.decode_outcomes(&self.codec, 0, self.codec.store.write(commands).await);
+        let mut outcomes = reply.decode_outcomes(&self.codec, 0, self.route_encoded(commands).await);
         refused.into_iter().for_each(|(at, error)| outcomes.insert(at, Err(error.into())));
         outcomes
+    }
+
+    async fn route_encoded(&self, commands: Vec<Command>) -> Results<Outcome> {
+        self.codec.store.migration.route_writes(&self.context(), commands).await
     }
 
     /// Writes commands to namespaces that have their values as clients send them, as far as this node knows.
@@ -139,9 +143,10 @@ impl Pipeline {
         let steps = std::mem::take(&mut plan.steps);
         let of_steps = answering(&steps);
         let op = Op::Prepared { seen: std::mem::take(&mut plan.seen), steps };
-        let Command { request, key, rules, .. } = command;
-        let written = Command { request: *request, key: key.clone(), rules: *rules, touched: None, op };
-        Ok(match self.codec.store.write_one(written).await? {
+        let Command { request, key, rules, based_on, .. } = command;
+        let written =
+            Command { request: *request, based_on: based_on.clone(), ..Command::new(key.clone(), *rules, op) };
+        Ok(match only(self.route_encoded(vec![written]).await)? {
             Outcome::Refused(Refusal::Unprepared) => Attempt::InVain,
             Outcome::Refused(Refusal::UsedBefore { keys }) => {
                 used.lock().extend(keys);

@@ -7,9 +7,10 @@ use crate::{
         moving::{FENCED_MIGRATION_SINCE, Mover, MovingAnswer, MovingRequest, migration_of},
         only,
     },
+    pipeline::context::Context,
     pipeline::route::leader_cache::KnownLeader,
     routing::{ForwardScope, reads::as_asked},
-    rpc::{Handlers, Responder, STARTING, encoding::Raw, forwarding::WireResult, local, request_age::RequestAge},
+    rpc::{Deadline, Handlers, Responder, STARTING, encoding::Raw, forwarding::WireResult, local},
 };
 use bytes::Bytes;
 use futures::future::{join, join_all};
@@ -99,10 +100,10 @@ impl MigrationRouter {
     /// Has requests served where their sessions are: in the primary of the migration's home region, at the leader of the shard.
     pub(super) async fn serve_moving(
         &self,
-        scope: ForwardScope,
+        &Context { scope, deadline, .. }: &Context,
         mut requests: Vec<MovingRequest>,
     ) -> Results<MovingAnswer> {
-        let (began, age) = (Instant::now(), &RequestAge::new(&self.host.env));
+        let began = Instant::now();
         let slots = &self.host.region().slots;
         // Open until this returns, so that the shards remember their answers as long as a request may be repeated.
         let _tickets = Vec::from_iter(requests.iter_mut().filter_map(|request| match request {
@@ -128,11 +129,11 @@ impl MigrationRouter {
                     tried_in[at] = place.primary();
                 }
             }
-            if places.is_empty() || began.elapsed() >= wait_max || !age.may_be_sent() {
+            if places.is_empty() || began.elapsed() >= wait_max || !deadline.allows_write(&self.host.env) {
                 return results.into_iter().map(|result| result.map_err(|error| given_up(error, scope))).collect();
             }
             let attempts = places.iter().map(|(place, part)| {
-                self.serve_at(*place, (scope, began, age), part.iter().map(|at| requests[*at].clone()).collect())
+                self.serve_at(*place, (scope, began, deadline), part.iter().map(|at| requests[*at].clone()).collect())
             });
             let (answers, mut is_over) = (join_all(attempts).await.into_iter().flatten(), true);
             for (at, answer) in places.into_values().flatten().zip(answers) {
@@ -171,7 +172,7 @@ impl MigrationRouter {
     async fn serve_at(
         &self,
         place: Place,
-        (scope, began, age): (ForwardScope, Instant, &RequestAge),
+        (scope, began, deadline): (ForwardScope, Instant, Deadline),
         requests: Vec<MovingRequest>,
     ) -> Results<MovingAnswer> {
         let is_write = matches!(requests.first(), Some(MovingRequest::Write(_)));
@@ -179,12 +180,12 @@ impl MigrationRouter {
             // One of the two regions has yet to hear of a handover.
             Place::Away(..) if scope != ForwardScope::World => Unavailable::POSTPONED,
             Place::Away(_, region) if !is_write || self.host.written().now() < FENCED_MIGRATION_SINCE => {
-                return self.serve_abroad(region, requests).await;
+                return self.serve_abroad(region, requests, deadline).await;
             }
             // The leader forwards writes, so that it knows which of its replicas are outdated.
             Place::Here(shard) | Place::Away(shard, _) => {
-                let once = |lead| self.serve_once(shard, lead, &requests);
-                match self.route.retry_at_leader(shard, (Some(age), 0), once).await {
+                let once = |lead, _| self.serve_once(shard, lead, &requests);
+                match self.route.at_leader(shard, deadline, Some(0), once).await {
                     Ok(served) if served.len() == requests.len() => return served.into_iter().map(|it| it.0).collect(),
                     Ok(_) => Unavailable::Loading,
                     Err(error) => error,
@@ -199,7 +200,12 @@ impl MigrationRouter {
     }
 
     /// Writes go together, so that those of one session keep their order.
-    async fn serve_abroad(&self, at: RegionId, requests: Vec<MovingRequest>) -> Results<MovingAnswer> {
+    async fn serve_abroad(
+        &self,
+        at: RegionId,
+        requests: Vec<MovingRequest>,
+        deadline: Deadline,
+    ) -> Results<MovingAnswer> {
         let Ok(regions) = self.host.remote() else { return vec![Err(Unavailable::Loading); requests.len()] };
         let (mut commands, mut queries) = (Vec::new(), Vec::new());
         for request in requests {
@@ -212,12 +218,12 @@ impl MigrationRouter {
             let (Query::Get { key, projection } | Query::GetSince { key, projection, .. }) = &query else {
                 return Ok(MovingAnswer::Read(Answer::Elsewhere(at)));
             };
-            let answer = regions.read_migrating(at, key.clone(), projection.clone()).await?;
+            let answer = regions.read_migrating(at, key.clone(), projection.clone(), deadline).await?;
             as_asked(&query, answer).map(MovingAnswer::Read).map_err(|_| Unavailable::POSTPONED)
         };
         // A call has only one of the two kinds.
         let (written, read) =
-            join(regions.write_migrating(at, commands), join_all(queries.into_iter().map(read))).await;
+            join(regions.write_migrating(at, commands, deadline), join_all(queries.into_iter().map(read))).await;
         written.into_iter().map(|outcome| outcome.map(MovingAnswer::Written)).chain(read).collect()
     }
 
@@ -273,7 +279,7 @@ impl MigrationRouter {
         else {
             return vec![Err(Unavailable::POSTPONED); requests.len()];
         };
-        let served = self.serve_abroad(primary, requests).await;
+        let served = self.serve_abroad(primary, requests, Deadline::of_attempt(&self.host.env)).await;
         if let Some(copies) = held.updated_staleness() {
             keys.iter().for_each(|key| copies.note_remote_write(key, primary, false));
         }

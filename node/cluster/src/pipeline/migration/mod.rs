@@ -7,7 +7,7 @@ mod forwarding;
 pub mod primary;
 mod relayed_outcomes;
 
-use super::route::ShardRouter;
+use super::{context::Context, route::ShardRouter};
 use crate::{
     backend::{
         Read, Results, Unavailable,
@@ -82,19 +82,19 @@ impl MigrationRouter {
     }
 
     /// Enters the pipeline after the encode stage.
-    pub(crate) async fn route_writes(&self, scope: ForwardScope, commands: Vec<Command>) -> Results<Outcome> {
+    pub(crate) async fn route_writes(&self, context: &Context, commands: Vec<Command>) -> Results<Outcome> {
         if self.takes_writes(&commands) {
-            return Box::pin(self.write(scope, commands)).await;
+            return Box::pin(self.write(context, commands)).await;
         }
-        self.route.write(scope, commands).await
+        self.route.write(context, commands, None).await
     }
 
     /// The same for reads.
-    pub(crate) async fn route_reads(&self, reads: Vec<Read>) -> Results<Answer> {
+    pub(crate) async fn route_reads(&self, context: &Context, reads: Vec<Read>) -> Results<Answer> {
         if self.takes_reads(&reads) {
-            return Box::pin(self.read(reads)).await;
+            return Box::pin(self.read(context, reads)).await;
         }
-        self.route.read(reads).await
+        self.route.read(context, reads.into(), false, None).await.into_vec()
     }
 
     pub(crate) fn new(host: Arc<Host>, route: Arc<ShardRouter>) -> Self {
@@ -153,40 +153,43 @@ impl MigrationRouter {
     }
 
     /// Writes commands, of which some are for a migrating namespace.
-    pub async fn write(&self, scope: ForwardScope, mut commands: Vec<Command>) -> Results<Outcome> {
-        if scope != ForwardScope::World {
-            return self.write_by_phase(scope, commands).await;
+    pub(crate) async fn write(&self, context: &Context, mut commands: Vec<Command>) -> Results<Outcome> {
+        if context.scope != ForwardScope::World {
+            return self.write_by_phase(context, commands).await;
         }
         let (began, slots) = (Instant::now(), &self.host.region().slots);
         let _tickets = Vec::from_iter(commands.iter_mut().map(|command| {
             command.rules.bypasses_migration &= !is_from_client(command);
             self.route.request_ids.name(slots.shard(command.key.slot()), [command])
         }));
-        let mut results = self.write_by_phase(scope, commands.clone()).await;
+        let mut results = self.write_by_phase(context, commands.clone()).await;
         // Those that were routed by phase 5, and reached a leader that is in another one.
         loop {
             let postponed = Vec::from_iter((0..results.len()).filter(|at| results[*at] == Err(Unavailable::POSTPONED)));
             if postponed.is_empty() || began.elapsed() >= WAIT_MAX {
-                return results.into_iter().map(|result| result.map_err(|error| given_up(error, scope))).collect();
+                return results
+                    .into_iter()
+                    .map(|result| result.map_err(|error| given_up(error, context.scope)))
+                    .collect();
             }
             sleep(ADOPTION_POLL_INTERVAL).await;
-            let again = self.write_by_phase(scope, postponed.iter().map(|at| commands[*at].clone()).collect()).await;
+            let again = self.write_by_phase(context, postponed.iter().map(|at| commands[*at].clone()).collect()).await;
             postponed.into_iter().zip(again).for_each(|(at, result)| results[at] = result);
         }
     }
 
     /// Writes each command by the phase that this node knows now.
-    async fn write_by_phase(&self, scope: ForwardScope, commands: Vec<Command>) -> Results<Outcome> {
+    async fn write_by_phase(&self, context: &Context, commands: Vec<Command>) -> Results<Outcome> {
         if let Err(error) = self.catch_up_with_rollbacks(commands.iter().map(|command| &command.key).collect()).await {
             return vec![Err(error); commands.len()];
         }
         // Before the phase is read, so that whoever drains them after a change has seen all that go by an earlier one.
         let in_flight = self.direct_writes.read().await;
         let region = &self.host.region();
-        let moving = |commands| self.write_at_mover(scope, commands);
+        let moving = |commands| self.write_at_mover(context, commands);
         let others = |commands| async move {
             let _in_flight = in_flight;
-            self.write_directly(region, scope, commands).await
+            self.write_directly(region, context, commands).await
         };
         let is_fenced = self.host.written().now() >= FENCED_MIGRATION_SINCE;
         apart(commands, |command| needs_mover(region, command, is_fenced), moving, others).await
@@ -194,31 +197,31 @@ impl MigrationRouter {
 
     /// Carries out writes that another region has sent to the primary of an old store's region. They need the mover even if this
     /// region is in phase 5 already: their sender has not looked for their sessions, which a third region may have.
-    pub async fn write_for(&self, sender: RegionId, commands: Vec<Command>) -> Results<Outcome> {
+    pub(crate) async fn write_for(&self, context: &Context, commands: Vec<Command>) -> Results<Outcome> {
         match self.catch_up_with_rollbacks(commands.iter().map(|command| &command.key).collect()).await {
-            Ok(()) => self.write_at_mover(ForwardScope::For(sender), commands).await,
+            Ok(()) => self.write_at_mover(context, commands).await,
             Err(error) => vec![Err(error); commands.len()],
         }
     }
 
-    async fn write_at_mover(&self, scope: ForwardScope, commands: Vec<Command>) -> Results<Outcome> {
+    async fn write_at_mover(&self, context: &Context, commands: Vec<Command>) -> Results<Outcome> {
         let requests = commands.into_iter().map(|command| MovingRequest::Write(Box::new(command))).collect();
         let written = |answer| match answer {
             MovingAnswer::Written(outcome) => Ok(outcome),
             MovingAnswer::Read(_) => Err(Unavailable::Loading),
         };
-        self.serve_moving(scope, requests).await.into_iter().map(|answer| answer.and_then(written)).collect()
+        self.serve_moving(context, requests).await.into_iter().map(|answer| answer.and_then(written)).collect()
     }
 
     /// Writes commands that need no mover. A logout in phase 5 leaves a note, by which it reaches the old store.
     async fn write_directly(
         &self,
         region: &RegionState,
-        scope: ForwardScope,
+        context: &Context,
         commands: Vec<Command>,
     ) -> Results<Outcome> {
         let is_deposed = |command: &Command| {
-            let sent = command.rules.migration_home.zip(scope.caller());
+            let sent = command.rules.migration_home.zip(context.scope.caller());
             sent.filter(|(home, sender)| self.host.primary_region(*home, &command.key) != Some(*sender))
                 .map(|(home, _)| home)
         };
@@ -241,11 +244,11 @@ impl MigrationRouter {
             Some(noted) => Ok(noted.split(outcome?).0),
             None => outcome,
         };
-        noted.into_iter().zip(self.route.write(scope, commands).await).map(own).collect()
+        noted.into_iter().zip(self.route.write(context, commands, None).await).map(own).collect()
     }
 
     /// From phase 4 on, Sojourn answers if it has the session.
-    pub async fn read(&self, reads: Vec<Read>) -> Results<Answer> {
+    pub(crate) async fn read(&self, context: &Context, reads: Vec<Read>) -> Results<Answer> {
         let keys = reads.iter().filter_map(|read| read.query.key()).collect();
         if let Err(error) = self.catch_up_with_rollbacks(keys).await {
             return vec![Err(error); reads.len()];
@@ -255,7 +258,7 @@ impl MigrationRouter {
             migration(region, read.query.key()).is_some_and(|migration| migration.phase < Phase::Switched)
         };
         let here = |reads: Vec<Read>| async move {
-            let mut answers = self.route.read(reads.clone()).await;
+            let mut answers = self.route.read(context, reads.iter().cloned().collect(), false, None).await.into_vec();
             let latest = self.host.region();
             // With several old stores, a lookup asks no other region once its shard's leader knows of a rollback.
             let may_be_rolled_back =
@@ -270,22 +273,22 @@ impl MigrationRouter {
             let missing: Vec<usize> = (0..answers.len()).filter(is_missing).collect();
             if !missing.is_empty() {
                 let again = missing.iter().map(|at| reads[*at].clone()).collect();
-                for (at, answer) in missing.into_iter().zip(self.read_at_mover(again).await) {
+                for (at, answer) in missing.into_iter().zip(self.read_at_mover(context, again).await) {
                     answers[at] = answer;
                 }
             }
             answers
         };
-        apart(reads, is_elsewhere, |reads| self.read_at_mover(reads), here).await
+        apart(reads, is_elsewhere, |reads| self.read_at_mover(context, reads), here).await
     }
 
-    async fn read_at_mover(&self, reads: Vec<Read>) -> Results<Answer> {
+    async fn read_at_mover(&self, context: &Context, reads: Vec<Read>) -> Results<Answer> {
         let requests = reads.into_iter().map(|read| MovingRequest::Read(Box::new(read.query))).collect();
         let read = |answer| match answer {
             MovingAnswer::Read(answer) => Ok(answer),
             MovingAnswer::Written(_) => Err(Unavailable::Loading),
         };
-        self.serve_moving(ForwardScope::World, requests).await.into_iter().map(|answer| answer.and_then(read)).collect()
+        self.serve_moving(context, requests).await.into_iter().map(|answer| answer.and_then(read)).collect()
     }
 }
 

@@ -6,7 +6,6 @@ use crate::{
     backend::{RETRY_AFTER_MS, Unavailable, moving::FENCED_MIGRATION_SINCE},
     pipeline::route::leader_cache::KnownLeader,
     routing::{ForwardScope, rollback_fence::agreed_migration},
-    rpc::request_age::RequestAge,
     shards::Shard,
 };
 use sojourn_consensus::shard::WriteError;
@@ -230,8 +229,7 @@ impl MigrationPrimary {
         let check = |lead: KnownLeader| {
             if lead.node == migration.host.options.node && holds() { Ok(()) } else { Err(WriteError::NotActing(home)) }
         };
-        let written =
-            migration.route.write_if((shard, scope), &commands, &RequestAge::new(&migration.host.env), check).await;
+        let written = migration.route.write_shard(shard, scope, &commands, check).await;
         let has_moved = |outcome: &Outcome| matches!(outcome, Outcome::Refused(Refusal::SlotMoved { .. }));
         let lost = Unavailable::NoLeader { shard: shard.0, retry_after_ms: RETRY_AFTER_MS };
         match written {

@@ -84,7 +84,7 @@ impl ShardLeader {
         }
         let Some(held) = self.host.shards.get(shard) else { return reply.send(&Err(WriteError::NotLeader)) };
         // Queued at once, so that the writes that one node forwards keep their order.
-        let outcomes = reply.deadline().scope(self.write(&held, scope, batch));
+        let outcomes = self.write(&held, scope, batch, reply.deadline(&self.host.env));
         self.forwarded.push(reply.raw.served("write").run(async move { reply.send(&outcomes.await) }));
     }
 
@@ -93,9 +93,9 @@ impl ShardLeader {
         (shard, vote, queries): (ShardId, Bytes, Vec<Query>),
         reply: Responder<FromLeader<Vec<Answer>>>,
     ) {
-        let leader = self.clone();
+        let (leader, deadline) = (self.clone(), reply.deadline(&self.host.env));
         self.forwarded.push(reply.raw.served("read").run(async move {
-            let answers = reply.deadline().scope(leader.read(shard, &queries, Some((reply.from, vote)))).await;
+            let answers = leader.read(shard, &queries, Some((reply.from, vote)), deadline).await;
             reply.send(&answers);
         }));
     }

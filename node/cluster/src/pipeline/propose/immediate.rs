@@ -1,4 +1,4 @@
-//! Serves the requests of a batch that need no other region. Their sender sends the others again, apart: see `route/parts.rs`.
+//! Serves the requests of a batch that need no other region. Their sender sends the others again, apart: see `route/part.rs`.
 
 use super::{
     ShardLeader, Writing, check,
@@ -6,7 +6,7 @@ use super::{
     reused_ids::note_writers,
 };
 use crate::{
-    routing::{ForwardScope, LeaderView, SessionRouter, local_writes, reads},
+    routing::{Deadline, ForwardScope, LeaderView, SessionRouter, local_writes, reads},
     shards::Shard,
 };
 use bytes::Bytes;
@@ -27,23 +27,25 @@ impl ShardLeader {
         router: &Arc<SessionRouter>,
         held: &Arc<Shard>,
         mut batch: WriteBatch,
+        deadline: Deadline,
     ) -> Writing {
-        let Ok(view) = LeaderView::new(router, held) else { return ready(Err(WriteError::NotLeader)).boxed() };
-        let mut commands = batch.commands();
+        let Ok(view) = LeaderView::new(router, held, deadline) else {
+            return ready(Err(WriteError::NotLeader)).boxed();
+        };
+        let commands = batch.commands();
         let is_settled = (held.group.machine().vouches(&router.leases)
             || batch.keys().iter().all(|key| router.leases.is_waived(key)))
             && !router.is_too_early(held, &batch)
             && check(router, held, &batch).is_ok();
         let chosen = if is_settled { choose(&view, &commands) } else { vec![false; commands.len()] };
         if chosen.contains(&false) {
-            let immediate = commands.into_iter().zip(&chosen).filter(|(_, is_chosen)| **is_chosen);
-            commands = immediate.map(|(command, _)| command).collect();
-            batch = WriteBatch::new(&commands);
+            let immediate = commands.iter().zip(&chosen).filter(|(_, is_chosen)| **is_chosen);
+            batch = WriteBatch::sharing(immediate.map(|(command, _)| command.clone()).collect());
         }
         note_writers(router, held, ForwardScope::Immediate, &batch);
         batch.keys().iter().for_each(|key| self.note_use(held, key));
         let written = if batch.count() > 0 {
-            local_writes::write_decoded(router, held, (batch, Some(commands)), None)
+            local_writes::write(router, held, batch, None, deadline)
         } else {
             ready(Ok(Vec::new())).boxed()
         };
@@ -64,7 +66,8 @@ impl ShardLeader {
         forwarded: Option<(NodeId, Bytes)>,
     ) -> Result<Vec<Option<Answer>>, WriteError> {
         let held = self.confirm(shard, forwarded).await?;
-        let view = self.host.router()?.map(|router| LeaderView::new(router, &held)).transpose()?;
+        let view =
+            self.host.router()?.map(|router| LeaderView::new(router, &held, router.new_deadline())).transpose()?;
         let (view, now) = (view.as_ref(), held.proposer.lead()?);
         let reader = Reader { leader: self, held: &held, now, view };
         let (mut answers, mut deferred) = (Vec::with_capacity(queries.len()), BTreeSet::new());

@@ -12,10 +12,9 @@ use super::route::request_ids::RequestIds;
 use crate::{
     host::Host,
     routing::{
-        ForwardScope, LeaderView, SessionRouter, local_writes,
+        Deadline, ForwardScope, LeaderView, SessionRouter, local_writes,
         writes::{Writes, is_redirect},
     },
-    rpc::request_age::RequestAge,
     shards::Shard,
 };
 use forwarded::Batcher;
@@ -54,13 +53,14 @@ impl ShardLeader {
         held: &Arc<Shard>,
         scope: ForwardScope,
         batch: WriteBatch,
+        deadline: Deadline,
     ) -> impl Future<Output = Result<Vec<Outcome>, WriteError>> + Send + use<> {
         match self.host.router() {
             Ok(None) => Either::Left(held.write(&self.host.region(), batch)),
             Ok(Some(router)) if scope == ForwardScope::Immediate => {
-                Either::Right(self.write_immediate(router, held, batch))
+                Either::Right(self.write_immediate(router, held, batch, deadline))
             }
-            Ok(Some(router)) => Either::Right(self.write_routed(router, held, scope, batch)),
+            Ok(Some(router)) => Either::Right(self.write_routed(router, held, scope, batch, deadline)),
             Err(error) => Either::Right(ready(Err(error)).boxed()),
         }
     }
@@ -71,17 +71,20 @@ impl ShardLeader {
         held: &Arc<Shard>,
         scope: ForwardScope,
         batch: WriteBatch,
+        deadline: Deadline,
     ) -> Writing {
         note_writers(router, held, scope, &batch);
         if !router.is_too_early(held, &batch) && reused_ids(router, held, scope, &batch).is_none() {
-            return self.write_now(router, held, scope, batch);
+            return self.write_now(router, held, scope, batch, deadline);
         }
         let (leader, router, held) = (self.clone(), router.clone(), held.clone());
         Box::pin(async move {
             router.until_in_time(&held, &batch).await;
             match reused_ids(&router, &held, scope, &batch) {
-                Some((caller, ids)) => leader.write_reusing(&router, &held, caller, (batch.commands(), ids)).await,
-                None => leader.write_now(&router, &held, scope, batch).await,
+                Some((caller, ids)) => {
+                    leader.write_reusing(&router, &held, caller, (&batch.commands(), ids), deadline).await
+                }
+                None => leader.write_now(&router, &held, scope, batch, deadline).await,
             }
         })
     }
@@ -92,6 +95,7 @@ impl ShardLeader {
         held: &Arc<Shard>,
         scope: ForwardScope,
         batch: WriteBatch,
+        deadline: Deadline,
     ) -> Writing {
         let may_forward = scope == ForwardScope::World;
         if let Err(error) = check(router, held, &batch) {
@@ -100,14 +104,14 @@ impl ShardLeader {
         if let Some(outcomes) = may_forward.then(|| slot_moved_outcomes(held, &batch)).flatten() {
             return ready(Ok(outcomes)).boxed();
         }
-        let is_local = !may_forward || is_all_local(router, held, &batch);
-        let queued = is_local.then(|| local_writes::write(router, held, batch.clone(), scope.caller()));
+        let is_local = !may_forward || is_all_local(router, held, &batch, deadline);
+        let queued = is_local.then(|| local_writes::write(router, held, batch.clone(), scope.caller(), deadline));
         if is_local && may_forward {
             batch.keys().iter().for_each(|key| self.note_use(held, key));
         }
-        let (leader, router, held, age) = (self.clone(), router.clone(), held.clone(), RequestAge::new(&self.host.env));
+        let (leader, router, held) = (self.clone(), router.clone(), held.clone());
         Box::pin(async move {
-            let writes = || Writes::new(&router, &held, &age, batch.commands());
+            let writes = || Writes::new(&router, &held, deadline, batch.commands().to_vec());
             let writes = match queued {
                 None => writes(),
                 Some(queued) => {
@@ -116,7 +120,8 @@ impl ShardLeader {
                         // Answers that nobody will ask for again hold a key in place until they are forgotten.
                         if outcomes == [Outcome::Refused(Refusal::Busy)] {
                             Box::pin(leader.settle(&held, batch.keys())).await?;
-                            outcomes = local_writes::write(&router, &held, batch.clone(), scope.caller()).await?;
+                            outcomes =
+                                local_writes::write(&router, &held, batch.clone(), scope.caller(), deadline).await?;
                         }
                         router.start_move_commits(&held);
                     }
@@ -145,17 +150,17 @@ fn check(router: &SessionRouter, held: &Shard, batch: &WriteBatch) -> Result<(),
     if let Some(home) = router.uncovered(held, batch.keys()).filter(|_| batch.needs_lease()) {
         return Err(WriteError::NotActing(home));
     }
-    let moves = if batch.begins_move() { batch.commands() } else { Vec::new() };
-    moves.iter().try_for_each(|command| {
+    let moves = batch.begins_move().then(|| batch.commands());
+    moves.iter().flat_map(|moves| moves.iter()).try_for_each(|command| {
         command.op.destination().map_or(Ok(()), |to| router.check_witnesses(held, &command.key, to))
     })
 }
 
 /// Whether a client's batch can be logged here in one entry.
-fn is_all_local(router: &Arc<SessionRouter>, held: &Arc<Shard>, batch: &WriteBatch) -> bool {
-    let (Ok(view), commands) = (LeaderView::new(router, held), batch.commands()) else { return false };
+fn is_all_local(router: &Arc<SessionRouter>, held: &Arc<Shard>, batch: &WriteBatch, deadline: Deadline) -> bool {
+    let (Ok(view), commands) = (LeaderView::new(router, held, deadline), batch.commands()) else { return false };
     let is_served = |command| plan_write(&view, command, &Findings::default()) == WriteStep::Serve;
-    commands.iter().all(is_served) && ordered_prefix(&commands) == commands.len()
+    commands.iter().all(is_served) && ordered_prefix(&*commands) == commands.len()
 }
 
 /// The outcomes of commands if the shard does not serve all of their slots: each is refused with the shard that does.
@@ -165,7 +170,7 @@ fn is_all_local(router: &Arc<SessionRouter>, held: &Arc<Shard>, batch: &WriteBat
 fn slot_moved_outcomes(held: &Shard, batch: &WriteBatch) -> Option<Vec<Outcome>> {
     held.group.machine().audit(|state| {
         let is_astray = batch.keys().iter().any(|key| !state.serves(key.slot()));
-        let moved = |command: Command| Refusal::SlotMoved { to: state.served_by(command.key.slot()) };
-        is_astray.then(|| batch.commands().into_iter().map(moved).map(Outcome::Refused).collect())
+        let moved = |command: &Command| Refusal::SlotMoved { to: state.served_by(command.key.slot()) };
+        is_astray.then(|| batch.commands().iter().map(moved).map(Outcome::Refused).collect())
     })
 }

@@ -3,13 +3,12 @@
 use super::ShardLeader;
 use crate::{
     routing::{
-        LeaderView,
+        Deadline, LeaderView,
         key_leases::LeaseReply,
         lookups::concurrently,
         reads::{AnswerSource, HERE, aged, route},
         snapshots,
     },
-    rpc::request_age::RequestAge,
     shards::Shard,
 };
 use bytes::Bytes;
@@ -31,10 +30,13 @@ impl ShardLeader {
         shard: ShardId,
         queries: &[Query],
         forwarded: Option<(NodeId, Bytes)>,
+        deadline: Deadline,
     ) -> Result<Vec<Answer>, WriteError> {
         let held = self.confirm(shard, forwarded).await?;
-        let (now, view) =
-            (held.proposer.lead()?, self.host.router()?.map(|router| LeaderView::new(router, &held)).transpose()?);
+        let (now, view) = (
+            held.proposer.lead()?,
+            self.host.router()?.map(|router| LeaderView::new(router, &held, deadline)).transpose()?,
+        );
         let (reader, applied) =
             (Reader { leader: self, held: &held, now, view: view.as_ref() }, held.group.machine().applied());
         let mut answers = Vec::with_capacity(queries.len());
@@ -95,7 +97,7 @@ impl Reader<'_> {
             {
                 answers[position] = answer;
             }
-            snapshots::read_at_primaries(view, queries, answers, &RequestAge::new(&self.leader.host.env)).await?;
+            snapshots::read_at_primaries(view, queries, answers).await?;
         }
         for _round in 0..REREADS_MAX {
             let changed = self.held.group.machine().audit(|state| {

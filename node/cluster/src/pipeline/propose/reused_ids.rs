@@ -6,7 +6,7 @@
 
 use super::ShardLeader;
 use crate::{
-    routing::{ForwardScope, SessionRouter},
+    routing::{Deadline, ForwardScope, SessionRouter},
     shards::Shard,
 };
 use futures::future::try_join_all;
@@ -38,8 +38,8 @@ pub(super) fn reused_ids(
         sessions.residency().allows(caller, key.namespace(), router.here)
             && router.shard_leases(held).contention.lock().has_rival(key, caller, router.leases.now_ms())
     };
-    let mut commands = batch.commands();
-    commands.retain(|command| command.replaces() || !is_shared(&command.key));
+    let all = batch.commands();
+    let commands = Vec::from_iter(all.iter().filter(|command| command.replaces() || !is_shared(&command.key)));
     let mut reused: BTreeSet<Key> =
         sessions.audit(|state| commands.iter().flat_map(|command| state.reused_ids(command, now)).cloned().collect());
     reused.retain(|key| router.moves_keys(key) && router.acting(caller, key) == Some(caller));
@@ -53,10 +53,12 @@ impl ShardLeader {
         router: &Arc<SessionRouter>,
         held: &Arc<Shard>,
         caller: RegionId,
-        (commands, reused): (Vec<Command>, BTreeSet<Key>),
+        (commands, reused): (&[Command], BTreeSet<Key>),
+        deadline: Deadline,
     ) -> Result<Vec<Outcome>, WriteError> {
-        self.settle_senders(held, &commands).await?;
-        let stayed = try_join_all(reused.iter().map(|key| self.move_tombstone(router, held, key, caller))).await?;
+        self.settle_senders(held, commands).await?;
+        let stayed =
+            try_join_all(reused.iter().map(|key| self.move_tombstone(router, held, key, caller, deadline))).await?;
         let (here, residency) = (self.host.options.region, held.group.machine().residency());
         let is_pinned = |key: &Key| !residency.allows(caller, key.namespace(), here);
         let blocked = BTreeSet::from_iter(
@@ -75,11 +77,14 @@ impl ShardLeader {
                 .flatten()
         };
         let refusals = Vec::from_iter(commands.iter().map(refusal));
-        let rest = commands.into_iter().zip(&refusals).filter(|(_, refusal)| refusal.is_none());
-        let rest = Vec::from_iter(rest.map(|(command, _)| command));
+        let rest = commands.iter().zip(&refusals).filter(|(_, refusal)| refusal.is_none());
+        let rest = Vec::from_iter(rest.map(|(command, _)| command.clone()));
         let mut written = match rest.is_empty() {
             true => Vec::new().into_iter(),
-            false => self.write_now(router, held, ForwardScope::For(caller), WriteBatch::new(&rest)).await?.into_iter(),
+            false => self
+                .write_now(router, held, ForwardScope::For(caller), WriteBatch::sharing(rest.into()), deadline)
+                .await?
+                .into_iter(),
         };
         let outcome = |refusal: Option<Refusal>| refusal.map(Outcome::Refused).or_else(|| written.next());
         refusals.into_iter().map(outcome).collect::<Option<_>>().ok_or(WriteError::Stopped)
@@ -92,6 +97,7 @@ impl ShardLeader {
         held: &Arc<Shard>,
         key: &Key,
         to: RegionId,
+        deadline: Deadline,
     ) -> Result<bool, WriteError> {
         let (now, sessions) = (held.proposer.lead()?, held.group.machine());
         if sessions.record(key).is_some_and(|record| record.life == Life::Live) {
@@ -101,6 +107,7 @@ impl ShardLeader {
             return Ok(true);
         }
         let batch = WriteBatch::new(&[Command::internal(key.clone(), Op::MoveTombstone { to })]);
-        Ok(self.write_now(router, held, ForwardScope::For(to), batch).await? == [Outcome::Refused(Refusal::Busy)])
+        Ok(self.write_now(router, held, ForwardScope::For(to), batch, deadline).await?
+            == [Outcome::Refused(Refusal::Busy)])
     }
 }

@@ -6,10 +6,14 @@
 //! sent. Clients rarely get that far: their writes count against a much smaller window, which closes admission for their namespace.
 
 use crate::backend::{
-    REQUEST_TIMEOUT,
+    Few, REQUEST_TIMEOUT, Unavailable,
     admit::scheduler::{Occupancy, Scheduler},
 };
 use parking_lot::Mutex;
+use sojourn_consensus::{
+    shard::WriteBatch,
+    trace::{Reason, waiting},
+};
 use sojourn_core::{
     Command, ShardId,
     admission::{Resource, cost},
@@ -20,7 +24,7 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    sync::{Semaphore, SemaphorePermit},
+    sync::{OwnedSemaphorePermit, Semaphore},
     time::Instant,
 };
 
@@ -45,13 +49,25 @@ pub struct Backpressure {
 }
 
 impl Backpressure {
-    /// Counts clients' writes that need no other region against their namespaces' windows.
-    pub fn occupy(&self, shard: ShardId, commands: &[Command], bytes: usize) -> Vec<Occupancy<'_>> {
+    /// Waits until a batch of `commands` may be sent. If it `is_windowed`, it also counts against its namespaces' windows.
+    pub(super) async fn room(
+        &self,
+        shard: ShardId,
+        commands: &[Command],
+        batch: &WriteBatch,
+        is_windowed: bool,
+    ) -> Result<Room<'_>, Unavailable> {
+        let (pace, bytes) = (self.of(shard), batch.bytes().len());
         let occupy = |run: &[Command]| {
             let cost = cost(run.len(), bytes * run.len() / commands.len());
             self.scheduler.occupy(run[0].key.namespace(), Resource::Log(shard), cost)
         };
-        commands.chunk_by(|one, next| one.key.namespace() == next.key.namespace()).map(occupy).collect()
+        let namespaces = commands.chunk_by(|one, next| one.key.namespace() == next.key.namespace());
+        let windows = namespaces.filter(|_| is_windowed).map(occupy).collect();
+        let room = waiting(Reason::Room, pace.room(batch.count(), bytes)).await;
+        let (_permit, has_waited) =
+            room.ok_or(Unavailable::Overloaded { requests_max: COMMANDS_UNDER_WAY_MAX.into() })?;
+        Ok(Room { has_waited, windows, _permit })
     }
 
     /// The requests in flight in one shard.
@@ -60,9 +76,23 @@ impl Backpressure {
     }
 }
 
+/// Room for one batch, until it is dropped.
+pub(super) struct Room<'a> {
+    pub has_waited: bool,
+    windows: Few<Occupancy<'a>>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Room<'_> {
+    /// Ends it as progress of the shard, which a failure or a cancellation is not.
+    pub fn served(self) {
+        self.windows.into_iter().for_each(Occupancy::served);
+    }
+}
+
 /// The requests that this node has in flight in one shard.
 pub struct ShardBackpressure {
-    room: Semaphore,
+    room: Arc<Semaphore>,
     asked: Mutex<Asked>,
 }
 
@@ -81,20 +111,20 @@ struct Slice {
 
 impl Default for ShardBackpressure {
     fn default() -> Self {
-        Self { room: Semaphore::new(COMMANDS_UNDER_WAY_MAX as usize), asked: Mutex::default() }
+        Self { room: Arc::new(Semaphore::new(COMMANDS_UNDER_WAY_MAX as usize)), asked: Mutex::default() }
     }
 }
 
 impl ShardBackpressure {
     /// Waits until this many commands, with this many bytes together, may be sent. The permit is given back when it
-    /// is dropped. `None` if it took longer than [`ROOM_TIMEOUT`].
-    pub async fn room(&self, commands: u32, bytes: usize) -> Option<SemaphorePermit<'_>> {
+    /// is dropped, and comes with whether it was waited for. `None` if it took longer than [`ROOM_TIMEOUT`].
+    async fn room(&self, commands: u32, bytes: usize) -> Option<(OwnedSemaphorePermit, bool)> {
         let worth = u32::try_from(bytes / BYTES_PER_COMMAND).unwrap_or(u32::MAX).max(commands);
         let worth = worth.min(COMMANDS_UNDER_WAY_MAX);
-        if let Ok(room) = self.room.try_acquire_many(worth) {
-            return Some(room);
+        if let Ok(room) = self.room.clone().try_acquire_many_owned(worth) {
+            return Some((room, false));
         }
-        tokio::time::timeout(ROOM_TIMEOUT, self.room.acquire_many(worth)).await.ok()?.ok()
+        Some((tokio::time::timeout(ROOM_TIMEOUT, self.room.clone().acquire_many_owned(worth)).await.ok()?.ok()?, true))
     }
 
     /// Numbers the next request.

@@ -1,10 +1,10 @@
 //! Finds the leader of a shard, and sends it calls if it is another node.
 
-use super::{ShardRouter, leader_cache::KnownLeader};
+use super::{ShardRouter, TRY_TIMEOUT_MAX, leader_cache::KnownLeader};
 use crate::{
     backend::RETRY_PAUSE,
     controller::{Controller, Next, Schedule, StepResult},
-    rpc::{Call, encoding::Encoding, local},
+    rpc::{Call, Deadline, encoding::Encoding, local},
 };
 use futures::{
     future::join_all,
@@ -57,7 +57,7 @@ impl ShardRouter {
         Some(KnownLeader { term, node })
     }
 
-    fn lead(&self, shard: ShardId) -> Option<KnownLeader> {
+    pub(super) fn lead(&self, shard: ShardId) -> Option<KnownLeader> {
         self.leaders.leader(shard, self.own_lead(shard))
     }
 
@@ -102,6 +102,18 @@ impl ShardRouter {
         timeout: Duration,
     ) -> Result<T, WriteError> {
         let answer = self.host.peers.call(call, lead.node, request, timeout).await;
+        self.tried(shard, lead, answer.unwrap_or_else(|error| Err(error.into())))
+    }
+
+    /// The same for a client's request, whose `deadline` the call carries.
+    pub(super) async fn forward_by<T, Q: Encoding, A: Encoding<Value = Result<T, WriteError>>>(
+        &self,
+        deadline: Deadline,
+        call: Call<Q, A>,
+        (shard, lead): (ShardId, KnownLeader),
+        request: &Q::Value,
+    ) -> Result<T, WriteError> {
+        let answer = self.host.peers.call_by(deadline, call, lead.node, request, TRY_TIMEOUT_MAX).await;
         self.tried(shard, lead, answer.unwrap_or_else(|error| Err(error.into())))
     }
 

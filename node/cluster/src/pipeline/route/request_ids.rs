@@ -1,6 +1,6 @@
 //! Gives request ids to writes that came without one, so that a retry after a change of leader is applied once.
 
-use crate::rpc::messages::requests::OpenRequests;
+use crate::{backend::Few, rpc::messages::requests::OpenRequests};
 use parking_lot::Mutex;
 use sojourn_core::{Command, Op, Request, ShardId};
 use std::{
@@ -45,11 +45,20 @@ impl RequestIds {
     /// Gives request ids to those of `commands` that have none. The ids stay open, and so the shards remember the
     /// answers, until the ticket is dropped.
     pub fn name<'c>(self: &Arc<Self>, shard: ShardId, commands: impl IntoIterator<Item = &'c mut Command>) -> Ticket {
+        self.name_by(commands, |_| shard)
+    }
+
+    /// The same for commands of several shards.
+    pub fn name_by<'c>(
+        self: &Arc<Self>,
+        commands: impl IntoIterator<Item = &'c mut Command>,
+        shard_of: impl Fn(&Command) -> ShardId,
+    ) -> Ticket {
         let mut shards = self.shards.lock();
-        let mut sequences = Vec::new();
+        let mut sequences = Few::new();
         for command in commands.into_iter().filter(|command| command.request.origin == 0 && is_remembered(&command.op))
         {
-            let spans_keys = command.op.may_span_keys();
+            let (shard, spans_keys) = (shard_of(command), command.op.may_span_keys());
             let (origin, under_way) =
                 (self.origin_of((shard, spans_keys)), shards.entry((shard, spans_keys)).or_default());
             under_way.last += 1;
@@ -57,9 +66,9 @@ impl RequestIds {
             under_way.open.insert(sequence);
             let settled = under_way.open.first().copied().unwrap_or(sequence);
             command.request = Request { origin, sequence, settled };
-            sequences.push((spans_keys, sequence));
+            sequences.push(((shard, spans_keys), sequence));
         }
-        Ticket { requests: self.clone(), shard, sequences }
+        Ticket { requests: self.clone(), sequences }
     }
 
     /// Closes one id before its ticket is dropped.
@@ -110,15 +119,14 @@ fn is_remembered(op: &Op) -> bool {
 /// Request ids that may still be sent again.
 pub struct Ticket {
     requests: Arc<RequestIds>,
-    shard: ShardId,
-    sequences: Vec<(bool, u64)>,
+    sequences: Few<(Sequence, u64)>,
 }
 
 impl Drop for Ticket {
     fn drop(&mut self) {
         let mut shards = self.requests.shards.lock();
-        for (spans_keys, sequence) in &self.sequences {
-            if let Some(under_way) = shards.get_mut(&(self.shard, *spans_keys)) {
+        for (of, sequence) in &self.sequences {
+            if let Some(under_way) = shards.get_mut(of) {
                 under_way.open.remove(sequence);
             }
         }

@@ -1,142 +1,189 @@
-//! Decides how long a request waits for the leader of its shard, and when it is sent again.
+//! What a [part](super::part) does between its attempts: it waits for a leader, for a slot that moves, or for an outage to end.
 
-use super::{ShardRouter, leader_cache::KnownLeader};
+use super::{ShardRouter, leader_cache::KnownLeader, leader_wait::LeaderWait, outage_wait::OutageWait, part::Part};
 use crate::{
-    backend::{REQUEST_TIMEOUT, RETRY_AFTER_MS, RETRY_PAUSE, Unavailable},
-    rpc::{Deadline, request_age::RequestAge, time_to_write},
+    backend::{REQUEST_TIMEOUT, RETRY_AFTER_MS, Unavailable, Underlying, caller::Delay},
+    pipeline::context::Context,
+    routing::Deadline,
 };
-use sojourn_consensus::{
-    shard::WriteError,
-    trace::{Reason, waiting},
-};
-use sojourn_core::{NodeId, ShardId, timing::CALL};
+use sojourn_consensus::shard::WriteError;
+use sojourn_core::ShardId;
+use sojourn_storage::env::millis;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
-/// How often a request that waits checks whether another leader has been elected.
-const LEADER_CHECK_EVERY: Duration = Duration::from_millis(100);
+/// The pause before a request is repeated because no shard served its slot. A slot is frozen for a few such pauses.
+const MOVE_PAUSE: Duration = Duration::from_millis(5);
 
-impl ShardRouter {
-    /// Completes when another node is known to lead the shard.
-    pub async fn until_replaced(&self, shard: ShardId, leader: NodeId) {
-        while self.leader(shard).is_none_or(|now| now == leader) {
-            sleep(LEADER_CHECK_EVERY).await;
+/// Later pauses are this fraction of the time waited so far, because each attempt of a write costs a log entry.
+const MOVE_BACKOFF_DIVISOR: u32 = 8;
+
+/// Why an attempt has no answer.
+pub(super) enum Failure {
+    /// The leader's own reason, or that there is none.
+    Leader(WriteError),
+    /// Something that no other leader would change.
+    Other(Unavailable),
+}
+
+/// What a part inherits from the one before it.
+#[derive(Clone, Default)]
+pub(super) struct History {
+    /// Whether an earlier attempt may have been applied.
+    pub may_be_applied: bool,
+    /// Whether its saves have named their sessions since it began to wait.
+    pub is_named: bool,
+    /// The attempt that it has shared with other requests, if that has failed.
+    pub shared_attempt: Option<LeaderWait>,
+    /// When a shard first said that its slot has moved, and how often that was since.
+    moves: Option<(Instant, u32)>,
+}
+
+impl History {
+    pub fn after_move(&self) -> Self {
+        let (since, count) = self.moves.unwrap_or((Instant::now(), 0));
+        Self { moves: Some((since, count + 1)), ..self.clone() }
+    }
+
+    /// Pauses for a slot that moves, but not the first time: the shard that was named may serve it already.
+    async fn wait_for_slot(&self, shard: ShardId) -> Result<(), Unavailable> {
+        let Some((since, 2..)) = self.moves else { return Ok(()) };
+        let Some(left) = REQUEST_TIMEOUT.checked_sub(since.elapsed()).filter(|left| !left.is_zero()) else {
+            return Err(Unavailable::NoLeader { shard: shard.0, retry_after_ms: millis(MOVE_PAUSE) });
+        };
+        sleep(MOVE_PAUSE.max(since.elapsed() / MOVE_BACKOFF_DIVISOR).min(left)).await;
+        Ok(())
+    }
+}
+
+/// See the module's documentation.
+pub(super) struct Retry<'a> {
+    route: &'a ShardRouter,
+    shard: ShardId,
+    pub leader: LeaderWait,
+    /// `None` if the part fails in an outage.
+    pub outage: Option<OutageWait<'a>>,
+    /// An error that says that the write was applied, which later ones must not hide.
+    unconfirmed: Option<Unavailable>,
+}
+
+impl<'a> Retry<'a> {
+    pub fn new<R>(route: &'a ShardRouter, part: &mut Part<R>, outage: Option<OutageWait<'a>>) -> Self {
+        let shared = part.history.shared_attempt.take();
+        if shared.is_some() {
+            part.context.note_waiting(Delay::Outage);
+        }
+        let mut leader = shared.unwrap_or_else(|| LeaderWait::new(route, part.shard));
+        leader.is_in_doubt |= part.history.may_be_applied;
+        Self { route, shard: part.shard, leader, outage, unconfirmed: None }
+    }
+
+    /// Waits for what is known to stand in the way of a first attempt.
+    pub async fn begin<R>(&mut self, part: &mut Part<R>) -> Result<(), Unavailable> {
+        let error = match part.history.wait_for_slot(self.shard).await {
+            Ok(()) => self.outage.as_ref().and_then(OutageWait::known_error),
+            Err(error) => {
+                part.history.moves = None;
+                Some(error)
+            }
+        };
+        match error {
+            Some(error) => Box::pin(self.wait_for_outage(part, error)).await,
+            None => Ok(()),
         }
     }
 
-    /// Tries the shard's leader, whichever node that is, until it answers. Gives up when no leader has answered
-    /// anything for [`REQUEST_TIMEOUT`], neither this request nor an earlier one, when attempts that timed out have taken as
-    /// long, when the request's deadline has passed, or when a write is too old.
-    pub async fn retry_at_leader<T, F>(
-        &self,
-        shard: ShardId,
-        (age, bytes): (Option<&RequestAge>, usize),
-        once: impl Fn(KnownLeader) -> F,
-    ) -> Result<T, Unavailable>
-    where
-        F: Future<Output = Result<T, WriteError>>,
-    {
-        let (pace, grace) = (self.backpressure.of(shard), time_to_write(bytes));
-        let (began, deadline) = (Instant::now(), Deadline::current());
-        let mut doubt = false;
-        // Each attempt queues behind newer requests, whose answers would extend the wait for ever.
-        let mut spent = Duration::ZERO;
-        // The leader may be waiting for other regions.
-        let scale = |timeout| self.host.router.get().map_or(timeout, |router| router.scale(timeout));
-        let is_failing_back = || self.host.router.get().is_some_and(|router| router.is_failing_back());
-        loop {
-            let number = pace.ask();
-            let silence = || pace.last_answer_at(number, began).elapsed();
-            let left = || {
-                let left = scale(REQUEST_TIMEOUT).saturating_sub(silence());
-                deadline.map_or(left, |deadline| deadline.left(scale).min(left))
-            };
-            let leader = waiting(Reason::Leader, self.find_leader(shard)).await;
-            let no_leader = Unavailable::NoLeader { shard: shard.0, retry_after_ms: RETRY_AFTER_MS };
-            if age.is_some_and(|age| !age.may_be_sent()) {
-                return Err(no_leader);
+    /// Makes one attempt at the leader, unless an outage makes it useless to wait for its end.
+    pub async fn attempt<T, F: Future<Output = Result<T, WriteError>>>(
+        &mut self,
+        context: &mut Context,
+        written_bytes: Option<usize>,
+        once: impl FnOnce(KnownLeader, Deadline) -> F,
+    ) -> Result<T, Failure> {
+        let attempt = self.leader.attempt(self.route, context.deadline, written_bytes, once);
+        let attempt = async { attempt.await.map_err(Failure::Leader) };
+        match &mut self.outage {
+            Some(outage) => outage.watch(context, attempt).await,
+            None => attempt.await,
+        }
+    }
+
+    /// Waits for the next leader. Returns the error if that would not help.
+    pub async fn wait_for_leader(&mut self, context: &mut Context, failure: Failure) -> Result<(), Unavailable> {
+        let error = match failure {
+            Failure::Leader(error) => error,
+            Failure::Other(error) => return Err(error),
+        };
+        let paused = self.leader.pause(self.route, context.deadline, error);
+        let paused = async { paused.await.map_err(Failure::Other) };
+        let paused = match &mut self.outage {
+            Some(outage) => outage.watch(context, paused).await,
+            None => paused.await,
+        };
+        if let Err(Failure::Other(error)) = paused {
+            return Err(error);
+        }
+        if self.leader.was_sent || self.route.lead(self.shard).is_none() {
+            context.note_waiting(if error == WriteError::Overloaded { Delay::Queue } else { Delay::Outage });
+        }
+        Ok(())
+    }
+
+    /// Waits until the outage that has caused `error` may have ended. Returns the error if the part does not wait for it.
+    pub async fn wait_for_outage<R>(&mut self, part: &mut Part<R>, error: Unavailable) -> Result<(), Unavailable> {
+        part.history.may_be_applied |= self.leader.is_in_doubt;
+        if matches!(error, Unavailable::NotCopied { .. }) {
+            self.unconfirmed = Some(error.clone());
+        }
+        match &mut self.outage {
+            Some(outage) => outage.wait(&mut part.context, error).await?,
+            None => return Err(error),
+        }
+        self.restart();
+        Ok(())
+    }
+
+    /// Counts the leader's silence from now.
+    pub fn restart(&mut self) {
+        self.leader = LeaderWait::new(self.route, self.shard);
+    }
+
+    /// What the caller of writes is told when they have failed with `error`. Only Redis clients repeat a write without its request
+    /// id, so only they need to know whether it may have been applied.
+    pub fn error_of_writes<R>(&mut self, part: &Part<R>, error: Unavailable) -> Unavailable {
+        let may_be_applied = part.history.may_be_applied || self.leader.is_in_doubt;
+        let is_redis = part.context.caller.is_some() && self.route.host.router.get().is_some();
+        match self.unconfirmed.take().unwrap_or(error) {
+            Unavailable::POSTPONED => Unavailable::POSTPONED,
+            // These would say that nothing was written.
+            error @ (Unavailable::DiskFull
+            | Unavailable::Overloaded { .. }
+            | Unavailable::Loading
+            | Unavailable::InUse { .. })
+                if may_be_applied && is_redis =>
+            {
+                Unavailable::WriteFailed { cause: Underlying(Box::new(error)), may_be_applied }
             }
-            let tried = match leader {
-                None => Err(WriteError::NotLeader),
-                Some(lead) => {
-                    let attempt_max = if lead.node == self.host.options.node { REQUEST_TIMEOUT } else { CALL };
-                    let used = silence().max(spent);
-                    let patience = || scale(REQUEST_TIMEOUT).saturating_sub(used).min(scale(attempt_max));
-                    let silent = async {
-                        let sent = Instant::now();
-                        // Most requests end before this, and need one timer only.
-                        sleep(LEADER_CHECK_EVERY.min(REQUEST_TIMEOUT.saturating_sub(used))).await;
-                        while Box::pin(timeout(LEADER_CHECK_EVERY, pace.until_silent(number, sent, patience() + grace)))
-                            .await
-                            .is_err()
-                        {
-                            let is_replaced = |now: KnownLeader| now.term > lead.term && now.node != lead.node;
-                            if lead.node != self.host.options.node && self.own_lead(shard).is_some_and(is_replaced) {
-                                return sent.elapsed().min(patience());
-                            }
-                        }
-                        // The leader may be holding the request back.
-                        if is_failing_back() {
-                            sleep(left()).await;
-                        }
-                        sent.elapsed().min(patience())
-                    };
-                    tokio::select! {
-                        biased;
-                        tried = Deadline::of_attempt().scope(once(lead)) => tried,
-                        waited = silent => {
-                            self.leaders.refute(shard, lead);
-                            spent += waited;
-                            if spent >= scale(REQUEST_TIMEOUT) {
-                                return Err(no_leader);
-                            }
-                            doubt = true;
-                            Err(WriteError::NotLeader)
-                        }
-                    }
-                }
-            };
-            let reason = if matches!(tried, Err(WriteError::Overloaded)) { Reason::Room } else { Reason::Leader };
-            match tried {
-                Ok(value) => {
-                    pace.answered(number);
-                    return Ok(value);
-                }
-                // An earlier attempt may still be applied, so the error must not say that nothing was written.
-                Err(WriteError::NoRoom) => return Err(if doubt { no_leader } else { Unavailable::DiskFull }),
-                Err(WriteError::Overloaded) if left().is_zero() => {
-                    let requests_max = self.host.options.proposer.commands_waiting_max;
-                    return Err(if doubt { no_leader } else { Unavailable::Overloaded { requests_max } });
-                }
-                Err(WriteError::NotLeader | WriteError::Stopped) if left().is_zero() => return Err(no_leader),
-                Err(WriteError::HomeAway(region)) => {
-                    return Err(Unavailable::home_away(region, self.host.world().as_deref()));
-                }
-                Err(WriteError::NotCopied { reached }) => {
-                    return Err(Unavailable::NotCopied { reached, retry_after_ms: RETRY_AFTER_MS });
-                }
-                Err(WriteError::NotActing(region)) => {
-                    return Err(Unavailable::not_acting(region, self.host.world().as_deref()));
-                }
-                Err(error @ WriteError::NotYet) => return Err(Unavailable::Refused(error.to_string())),
-                // The caller routes it again, under the same request ids.
-                Err(WriteError::Postponed) => return Err(Unavailable::POSTPONED),
-                Err(WriteError::Overloaded) => {}
-                Err(WriteError::NotLeader | WriteError::Stopped) => doubt = true,
+            Unavailable::DiskFull | Unavailable::Overloaded { .. } if may_be_applied => {
+                Unavailable::NoLeader { shard: self.shard.0, retry_after_ms: RETRY_AFTER_MS }
             }
-            waiting(reason, sleep(RETRY_PAUSE)).await;
+            error if is_redis && self.outage.is_some() => error.of_write(may_be_applied),
+            error => error.of_part(),
         }
     }
 }
 
-impl Unavailable {
-    /// The error of a write of which an earlier attempt may have been applied. By itself, it may say that nothing was written.
-    pub(super) fn after_attempt(self) -> Self {
-        match self {
-            Self::DiskFull | Self::Overloaded { .. } | Self::Loading | Self::InUse { .. } => {
-                Self::WriteFailed { cause: crate::backend::Underlying(Box::new(self)), may_be_applied: true }
-            }
-            other => other,
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slot_that_stays_frozen_is_asked_for_less_and_less_often() {
+        let (mut history, began, mut tries) = (History::default(), Instant::now(), 0);
+        while history.wait_for_slot(ShardId(0)).await.is_ok() {
+            (history, tries) = (history.after_move(), tries + 1);
         }
+        assert!((20..60).contains(&tries), "{tries} attempts");
+        assert!(began.elapsed() <= REQUEST_TIMEOUT + MOVE_PAUSE);
     }
 }

@@ -126,7 +126,9 @@ impl SessionRouter {
         caller: Option<RegionId>,
     ) -> Result<BTreeSet<Recall>, WriteError> {
         let region = self.agreed.machine().now();
-        let keys = Vec::from_iter(keys.iter().copied().filter(|key| consistency(&region, key) == Consistency::Strong));
+        let keys = crate::backend::Few::from_iter(
+            keys.iter().copied().filter(|key| consistency(&region, key) == Consistency::Strong),
+        );
         if keys.is_empty() {
             return Ok(BTreeSet::new());
         }

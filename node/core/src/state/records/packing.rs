@@ -2,6 +2,7 @@
 //!
 //! Numbers take as many bytes as they need, and times count from the last write. That leaves about 30 bytes beside id and value.
 
+use super::Summary;
 use crate::{
     Token,
     fields::FlatFields,
@@ -81,12 +82,29 @@ impl PackedRecord {
         (home, Token { incarnation, version, ended: flags & DEAD != 0 })
     }
 
+    /// See [`Records::summary`](super::Records::summary).
+    pub fn summary(&self) -> Summary {
+        let mut rest = Unpacker(&self.0);
+        let Header { flags, written, .. } = rest.header();
+        let (_timeout, idle, absolute) = (rest.number(), rest.number(), rest.number());
+        let deadline = written.wrapping_add(idle).min(written.wrapping_add(absolute));
+        Summary {
+            deadline: (flags & DEAD == 0).then_some(deadline),
+            is_cold: flags & COLD != 0,
+            bytes: self.0.len() as u64,
+        }
+    }
+
     pub fn unpack(&self) -> Arc<Record> {
+        Arc::new(self.to_record())
+    }
+
+    pub fn to_record(&self) -> Record {
         let mut rest = Unpacker(&self.0);
         let Header { flags, written, incarnation, version, home } = rest.header();
         let has = |flag: u8| flags & flag != 0;
         // In the order in which they were packed.
-        Arc::new(Record {
+        Record {
             kind: KINDS[usize::from(flags & KIND_MASK)],
             written,
             incarnation,
@@ -102,7 +120,7 @@ impl PackedRecord {
                 (false, true) => Body::Hot(FlatFields::Pairs(rest.0).to_fields()),
                 (false, false) => Body::Hot(FlatFields::Value(rest.0).to_fields()),
             },
-        })
+        }
     }
 }
 

@@ -79,7 +79,14 @@ impl Shards {
         let open = self.asked.len().saturating_sub(8);
         let settled = self.asked[open..].iter().map(|command| command.request.sequence).min().unwrap_or(0);
         let request = Request { origin: 7, sequence, settled };
-        self.ask(Command { request, key: key(IDS[id % IDS.len()]), rules: rules(), touched: None, op });
+        self.ask(Command {
+            request,
+            key: key(IDS[id % IDS.len()]),
+            rules: rules(),
+            touched: None,
+            based_on: Vec::new(),
+            op,
+        });
     }
 
     fn page(&self, at: usize, copy: Option<SlotsFrom>) -> SlotPage {
@@ -238,7 +245,14 @@ fn a_delayed_copy_of_a_finished_request_is_not_applied_where_its_slot_goes() {
         shards.both.iter_mut().for_each(|state| state.edition = edition);
         let command = |id, sequence| {
             let request = Request { origin: 7, sequence, settled: sequence };
-            Command { request, key: key(id), rules: rules(), touched: None, op: set("v", Expiry::Default) }
+            Command {
+                request,
+                key: key(id),
+                rules: rules(),
+                touched: None,
+                based_on: Vec::new(),
+                op: set("v", Expiry::Default),
+            }
         };
         shards.ask(command("{a}1", 1));
         // With this one the source forgets the sender's only answer in the slot.

@@ -45,7 +45,6 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
         sleep(pause).await;
         // The next turn notes for how long the saves behind the read were held.
         self.turns.end();
-        self.failover.prolong_delay(began);
         self.session.refresh(&self.server.backend.region());
         Ok(())
     }

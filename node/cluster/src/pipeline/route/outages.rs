@@ -1,11 +1,11 @@
 //! Which home regions cannot be served at the moment, but probably soon. Nobody waits for an outage that needs an operator.
 
+use super::waiting_room::WaitingRoom;
 use crate::{
     backend::Unavailable,
     health::{Health, RegionHealth},
     routing::rounds,
 };
-use parking_lot::Mutex;
 use sojourn_core::{
     RegionId,
     control::{ControlState, Phase, Region},
@@ -13,23 +13,7 @@ use sojourn_core::{
     timing::{HICCUP, KEY_LEASES, RECONNECT},
 };
 use std::{sync::Arc, time::Duration};
-use tokio::{sync::Semaphore, time::Instant};
-
-/// The most requests that wait on one node.
-const WAITING_MAX: usize = 4_096;
-
-/// What the waiting requests of a node share.
-pub(in crate::pipeline::route) struct WaitingRoom {
-    pub(super) places: Semaphore,
-    /// The last change of primaries, and when a request first saw it.
-    last_change: Mutex<Option<(u64, Instant)>>,
-}
-
-impl Default for WaitingRoom {
-    fn default() -> Self {
-        Self { places: Semaphore::new(WAITING_MAX), last_change: Mutex::default() }
-    }
-}
+use tokio::time::Instant;
 
 /// The cluster at one moment.
 pub(super) struct Outages<'a> {

@@ -4,8 +4,14 @@
 //! later version than before it was sent: then it is not among the writes that the successor has inherited. If this
 //! region was the primary, its own shard knows for certain.
 
-use super::waiter::Waiter;
-use crate::{backend::Unavailable, routing::interrupted_writes::applied_before, shards::Shard};
+use super::{outage_wait::OutageWait, part::Part, retry::Retry};
+use crate::{
+    backend::{Read, Unavailable},
+    pipeline::context::Context,
+    routing::interrupted_writes::applied_before,
+    shards::Shard,
+};
+use futures::future::BoxFuture;
 use sojourn_core::{
     Answer, Command, Key, Op, Outcome, Projection, Query, RegionId, Token, Version,
     control::{ControlState, Phase},
@@ -21,10 +27,53 @@ pub(super) struct Baseline {
 }
 
 impl Baseline {
-    pub fn new(waiter: &Waiter<'_>) -> Self {
-        let known = |key: &&Key| {
+    /// `None` if every primary recognises request ids, or the writes are not repeated.
+    pub async fn if_needed(retry: &Retry<'_>, context: &Context) -> Result<Option<Box<Self>>, Unavailable> {
+        let lacks_receipts =
+            |wait: &&OutageWait<'_>| wait.route.host.router.get().is_some_and(|router| !router.has_receipts());
+        let Some(waiter) = retry.outage.as_ref().filter(lacks_receipts) else { return Ok(None) };
+        // Without a replica no version is known, so the write is sent only once its keys are served.
+        if !waiter.has_replica() && waiter.may_meet_outage() {
+            let probes = waiter.keys.iter().map(|key| Query::Get { key: key.clone(), projection: Projection::Summary });
+            read(waiter, context, probes.collect()).await?;
+        }
+        Ok(Some(Box::new(Self::new(waiter))))
+    }
+
+    /// Tells the connection of acknowledged writes.
+    pub fn note_written(&self, retry: &Retry<'_>, commands: &[Command], outcomes: &[Outcome]) {
+        if let Some((waiter, Command { key, .. })) = retry.outage.as_ref().zip(commands.last())
+            && let Some(version) = self.version_after(waiter, key, commands.iter().zip(outcomes))
+        {
+            waiter.caller.iter().for_each(|caller| caller.note_written(key, version));
+        }
+    }
+
+    /// Waits until it is known what became of writes that have failed with `error`, or returns that error. See [`Self::resolve`].
+    pub async fn until_resolved(
+        &mut self,
+        retry: &mut Retry<'_>,
+        part: &mut Part<Command>,
+        error: Unavailable,
+    ) -> Result<Vec<Outcome>, Unavailable> {
+        loop {
+            let Some(waiter) = &retry.outage else { return Err(error) };
+            let context = Context { caller: None, ..part.context.clone() };
+            if let Ok(applied) = self.resolve(waiter, &context, &part.requests).await {
+                return applied.ok_or(error);
+            }
+            retry.wait_for_outage(part, error.clone()).await?;
+        }
+    }
+
+    fn new(waiter: &OutageWait<'_>) -> Self {
+        let known = |key: &Key| {
             let replica = waiter.replica(key);
-            let versions = replica.as_deref().map(version_of).into_iter().chain(waiter.connection.last_written(key));
+            let versions = replica
+                .as_deref()
+                .map(version_of)
+                .into_iter()
+                .chain(waiter.caller.as_ref().and_then(|caller| caller.last_written(key)));
             (replica.map(|replica| replica.home), versions.reduce(Token::joined))
         };
         Self { world: waiter.route.host.world(), keys: waiter.keys.iter().map(known).collect() }
@@ -32,13 +81,13 @@ impl Baseline {
 
     /// The lowest version that another region's key can have after these acknowledged writes. They may replicate only after the
     /// connection's next write is sent, and must not be mistaken for that.
-    pub fn version_after<'a>(
+    fn version_after<'a>(
         &self,
-        waiter: &Waiter<'_>,
+        waiter: &OutageWait<'_>,
         key: &Key,
         writes: impl Iterator<Item = (&'a Command, &'a Outcome)>,
     ) -> Option<Token> {
-        let (home, mut lowest) = self.keys[waiter.keys.iter().position(|other| *other == key)?];
+        let (home, mut lowest) = self.keys[waiter.keys.iter().position(|other| other == key)?];
         let router = waiter.route.host.router.get()?;
         // A local write may have been applied by an attempt before this baseline.
         lowest.take_if(|_| home.is_none_or(|home| router.acting(home, key) == Some(router.here)));
@@ -53,9 +102,10 @@ impl Baseline {
     }
 
     /// The outcomes of the first commands, as far as they have taken effect. The others may be sent again. `None` if that is unknown.
-    pub async fn resolve(
+    async fn resolve(
         &mut self,
-        waiter: &Waiter<'_>,
+        waiter: &OutageWait<'_>,
+        context: &Context,
         commands: &[Command],
     ) -> Result<Option<Vec<Outcome>>, Unavailable> {
         let host = &waiter.route.host;
@@ -65,8 +115,8 @@ impl Baseline {
         }
         let has_keys = |held: &Arc<Shard>| waiter.keys.iter().all(|key| held.group.machine().serves(key.slot()));
         let applied = match host.shards.get(waiter.shard).filter(has_keys).zip(only_failover(host.here(), then, &now)) {
-            Some((held, epoch)) => applied_here(waiter, &held, epoch, commands).await?,
-            None => self.are_keys_unchanged(waiter, then, &now).await?.then(Vec::new),
+            Some((held, epoch)) => applied_here(waiter, context, &held, epoch, commands).await?,
+            None => self.are_keys_unchanged(waiter, context, then, &now).await?.then(Vec::new),
         };
         self.world = Some(now);
         Ok(applied)
@@ -74,7 +124,8 @@ impl Baseline {
 
     async fn are_keys_unchanged(
         &self,
-        waiter: &Waiter<'_>,
+        waiter: &OutageWait<'_>,
+        context: &Context,
         then: &ControlState,
         now: &ControlState,
     ) -> Result<bool, Unavailable> {
@@ -87,7 +138,7 @@ impl Baseline {
             if home.is_some_and(has_same_primary) && old_home.is_none_or(has_same_primary) {
                 continue;
             }
-            let is_unchanged = match (current_version(waiter, key, home).await?, *before) {
+            let is_unchanged = match (current_version(waiter, context, key, home).await?, *before) {
                 (Some(current), Some(before)) => before.joined(current) == before,
                 (current, _) => current.is_none() && old_home.is_none(),
             };
@@ -109,7 +160,8 @@ fn only_failover(region: RegionId, then: &ControlState, now: &ControlState) -> O
 
 /// [`Baseline::resolve`] after such a failover of this region. Any other region that has applied a command knows its request id.
 async fn applied_here(
-    waiter: &Waiter<'_>,
+    waiter: &OutageWait<'_>,
+    context: &Context,
     held: &Shard,
     epoch: u32,
     commands: &[Command],
@@ -125,7 +177,7 @@ async fn applied_here(
     let outcomes = Vec::from_iter(commands.iter().map_while(|command| applied_before(held, command)));
     let (applied, rest) = commands.split_at(outcomes.len());
     for command in applied {
-        if !router.complete_write(held, command).await.map_err(|_| not_yet())? {
+        if !router.complete_write(held, command, context.deadline).await.map_err(|_| not_yet())? {
             return Ok(None);
         }
     }
@@ -143,7 +195,12 @@ fn makes_version(op: &Op, outcome: &Outcome) -> bool {
 }
 
 /// Asks the primary itself, since a replica may lack what that has inherited.
-async fn current_version(waiter: &Waiter<'_>, key: &Key, home: Option<RegionId>) -> Result<Option<Token>, Unavailable> {
+async fn current_version(
+    waiter: &OutageWait<'_>,
+    context: &Context,
+    key: &Key,
+    home: Option<RegionId>,
+) -> Result<Option<Token>, Unavailable> {
     let (host, projection) = (&waiter.route.host, Projection::Summary);
     let router = host.router.get().ok_or(Unavailable::Loading)?;
     let no_primary = || Unavailable::not_acting(home.unwrap_or(router.here), host.world().as_deref());
@@ -152,17 +209,22 @@ async fn current_version(waiter: &Waiter<'_>, key: &Key, home: Option<RegionId>)
         router.reconcile_keys(&held, &[key]).await.map_err(|_| no_primary())?;
     }
     let answer = match primary.filter(|primary| *primary != router.here) {
-        Some(primary) => Some(router.regions.read(primary, key.clone(), projection).await?),
-        None => waiter
-            .route
-            .read_served(waiter.shard, &[Query::GetSince { key: key.clone(), projection, token: None }])
-            .await?
-            .pop(),
+        Some(primary) => Some(router.regions.read(primary, key.clone(), projection, context.deadline).await?),
+        None => read(waiter, context, vec![Query::GetSince { key: key.clone(), projection, token: None }]).await?.pop(),
     };
     match answer {
         Some(Answer::Seen { token, .. }) => Ok(token),
         _ => Err(no_primary()),
     }
+}
+
+fn read<'a>(
+    waiter: &'a OutageWait<'_>,
+    context: &'a Context,
+    queries: Vec<Query>,
+) -> BoxFuture<'a, Result<Vec<Answer>, Unavailable>> {
+    let reads = queries.into_iter().map(|query| Read { shard: None, query }).collect();
+    Box::pin(async move { waiter.route.read_in_parts(context, reads, true, None, None).await.into_iter().collect() })
 }
 
 #[cfg(test)]

@@ -1,93 +1,107 @@
-//! Carries out the [retry policy](sojourn_core::request_routing::retry) for one request.
+//! Takes a client's request through a failover, by the [retry policy](sojourn_core::request_routing::retry).
+//!
+//! It waits at the client's node, which knows of all its attempts and makes none after it has reported an error. A request without a
+//! [`Caller`], as one over gRPC, waits only for a planned failover or a failback.
 
-use super::{super::ShardRouter, outages::Outages};
+use super::{ShardRouter, outages::Outages, retry::Failure, waiting_room::Place};
 use crate::{
-    backend::{Unavailable, failover_wait::FailoverWait},
+    backend::{
+        Unavailable,
+        caller::{Caller, Delay},
+    },
     health::Health,
-    rpc::{Deadline, request_age::RequestAge},
+    pipeline::context::Context,
+    routing::Deadline,
 };
-use futures::future::Either;
 use sojourn_core::{
     Command, Condition, Key, Op, Record, RegionId, ShardId,
     lease::Connectivity,
     request_routing::retry::{Cause, Client, Decision, Exposure, Sharing, Situation},
     timing::{HICCUP, OUTDATED, RECONNECT},
 };
-use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{
     sync::SemaphorePermit,
-    time::{Instant, sleep},
+    time::{Instant, sleep, sleep_until},
 };
 
+/// How often a request that has no answer looks at the cluster's health.
 const CHECK_EVERY: Duration = Duration::from_millis(40);
 
-/// A read that takes longer while the cluster recovers has been delayed by that: by a redial, reconciliation or the recall of leases.
-const SLOW_READ: Duration = Duration::from_millis(250);
-
-pub(super) struct Waiter<'a> {
+/// See the module's documentation.
+pub(super) struct OutageWait<'a> {
     pub route: &'a ShardRouter,
     pub shard: ShardId,
-    pub keys: Vec<&'a Key>,
-    pub connection: FailoverWait,
-    is_write: bool,
+    pub keys: Vec<Key>,
+    pub caller: Option<Caller>,
+    /// Only writes have one.
+    place: Option<&'a Place<'a>>,
     health: &'a Health,
-    age: &'a RequestAge,
+    deadline: Deadline,
     /// See [`Client::Overdue`].
     is_overdue: bool,
     has_met_outage: bool,
-    /// Set by the first wait. The first attempt may queue for longer, behind a bulk load.
-    deadline: Option<Deadline>,
-    place: Option<SemaphorePermit<'a>>,
+    permit: Option<SemaphorePermit<'a>>,
     /// The cause of the latest errors, and when the first of them came.
     failing: Option<(Cause, Instant)>,
+    round: Round,
 }
 
-impl<'a> Waiter<'a> {
-    /// `None` if the request does not wait for failovers.
-    pub fn new(route: &'a ShardRouter, shard: ShardId, keys: Vec<&'a Key>, age: &'a RequestAge) -> Option<Self> {
-        Self::of_connection(route, (shard, keys), age, FailoverWait::current()?)
-    }
+/// The attempts between two waits.
+struct Round {
+    began: Instant,
+    next_check: Instant,
+    /// The last change of primaries before them.
+    last_change: Option<u64>,
+    was_useless: bool,
+}
 
-    /// For [`Self::recover_in_handover`]. `None` if writes must not be repeated at another primary.
-    pub fn of_handover(route: &'a ShardRouter, shard: ShardId, age: &'a RequestAge) -> Option<Self> {
-        route.host.router.get().filter(|router| router.has_receipts())?;
-        Self::of_connection(route, (shard, Vec::new()), age, FailoverWait::default())
+impl Round {
+    fn new(route: &ShardRouter) -> Self {
+        let (began, last_change) = (Instant::now(), route.host.world().map(|world| world.last_change_of_hands));
+        Self { began, next_check: began + CHECK_EVERY, last_change, was_useless: false }
     }
+}
 
-    fn of_connection(
+impl<'a> OutageWait<'a> {
+    /// `None` in a single region, and without a connection if writes must not be repeated at another primary.
+    pub fn new<'k>(
         route: &'a ShardRouter,
-        (shard, keys): (ShardId, Vec<&'a Key>),
-        age: &'a RequestAge,
-        connection: FailoverWait,
+        shard: ShardId,
+        context: &Context,
+        keys: impl Iterator<Item = &'k Key>,
     ) -> Option<Self> {
-        let health = &route.host.region_client().ok()?.directory.health;
-        let (is_overdue, (is_write, has_met_outage, deadline, place, failing)) =
-            (connection.is_overdue(), Default::default());
+        route.host.router.get().filter(|router| context.caller.is_some() || router.has_receipts())?;
         Some(Self {
             route,
             shard,
-            keys,
-            connection,
-            is_write,
-            health,
-            age,
-            is_overdue,
-            has_met_outage,
-            deadline,
-            place,
-            failing,
+            health: &route.host.region_client().ok()?.directory.health,
+            keys: keys.take_while(|_| context.caller.is_some()).cloned().collect(),
+            caller: context.caller.clone(),
+            place: None,
+            deadline: context.deadline,
+            is_overdue: context.caller.as_ref().is_some_and(Caller::is_overdue),
+            has_met_outage: false,
+            permit: None,
+            failing: None,
+            round: Round::new(route),
         })
     }
 
-    /// Makes this the waiter of a write.
-    pub fn note_writes(&mut self, commands: &[Command]) {
-        self.is_write = true;
+    /// Makes this the wait of writes.
+    pub fn of_writes(mut self, context: &Context, commands: &[Command], place: &'a Place<'a>) -> Self {
+        let host = &self.route.host;
+        self.place = Some(place);
         // A node that has not been answered since its pause has only requests from before its end.
-        if self.route.host.connectivity() == Connectivity::Isolated && self.connection.follows_pause() {
+        if self.caller.is_some()
+            && host.connectivity() == Connectivity::Isolated
+            && host.pauses.was_paused_since(context.sent_after)
+        {
             // A logout must not fail with a save that it makes harmless.
             let deleted = BTreeSet::from_iter(commands.iter().filter(|it| it.op.deletes()).map(|it| &it.key));
             self.is_overdue |= commands.iter().any(|it| !deleted.contains(&it.key) && self.may_overwrite(it));
         }
+        self
     }
 
     /// Whether a late command could replace what its user has saved elsewhere since.
@@ -104,70 +118,60 @@ impl<'a> Waiter<'a> {
         overwrites
     }
 
-    /// Repeats a read until it has an answer, or the policy gives up.
-    pub async fn retry<T, F: Future<Output = Result<T, Unavailable>>>(
-        &mut self,
-        read: impl Fn() -> F,
-    ) -> Result<T, Unavailable> {
-        loop {
-            match self.attempt(read()).await {
-                Ok(answer) => return Ok(answer),
-                Err(error) => self.recover_from(error).await?,
-            }
-        }
+    /// The error of writes whose keys are known to have no usable primary. They are not sent, so they are certainly not applied.
+    pub fn known_error(&self) -> Option<Unavailable> {
+        let outages = self.outages().filter(|_| self.place.is_some())?;
+        Some(outages.error(self.own_outage(&outages)?))
     }
 
-    /// Runs an attempt, unless an outage makes it useless to wait for its end.
-    pub async fn attempt<T>(&self, attempt: impl Future<Output = Result<T, Unavailable>>) -> Result<T, Unavailable> {
-        let (attempt, last_change) = (pin!(attempt), self.route.host.world().map(|world| world.last_change_of_hands));
-        let attempt = match self.deadline {
-            Some(deadline) => Either::Left(deadline.scope(attempt)),
-            None => Either::Right(attempt),
-        };
+    /// Runs `work`, unless an outage makes it useless to wait for its end.
+    pub async fn watch<T>(
+        &mut self,
+        context: &mut Context,
+        work: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
         tokio::select! {
             biased;
-            result = attempt => result,
-            error = self.until_interrupted(last_change) => Err(error),
+            result = work => result,
+            error = self.until_interrupted(context), if self.caller.is_some() => Err(Failure::Other(error)),
         }
     }
 
-    async fn until_interrupted(&self, last_change: Option<u64>) -> Unavailable {
-        let (began, mut was_useless) = (Instant::now(), false);
+    async fn until_interrupted(&mut self, context: &mut Context) -> Unavailable {
         loop {
-            sleep(CHECK_EVERY).await;
+            sleep_until(self.round.next_check).await;
+            self.round.next_check = Instant::now() + CHECK_EVERY;
             let Some(outages) = self.outages() else { continue };
             if self.is_hopeless() {
                 return outages.error(outages.here);
             }
-            let situation = self.situation(&outages, Duration::ZERO);
-            let is_recovering = || {
-                situation.connectivity != Connectivity::Connected
-                    || situation.exposure != Exposure::None
-                    || outages.may_have_inherited_leases()
-            };
-            if situation.connectivity.is_cut_off() && situation.age > situation.timing.usual_request()
-                || !self.is_write && situation.age > SLOW_READ && is_recovering()
-            {
-                self.note_delayed();
+            let (situation, took) = (self.situation(&outages, Duration::ZERO), self.round.began.elapsed());
+            // A redial, reconciliation or the recall of leases may hold an attempt that does not fail. Asking another region is no wait.
+            let is_disturbed = situation.connectivity != Connectivity::Connected
+                || situation.exposure != Exposure::None
+                || outages.may_have_inherited_leases();
+            if is_disturbed && took > situation.timing.round_trip + 2 * CHECK_EVERY {
+                self.note_waiting(context);
             }
             // The shard's leader holds a request through a failback, and knows whether it has been applied.
             if self.route.host.router.get().is_some_and(|router| router.is_failing_back()) {
                 continue;
             }
-            let is_outdated = began.elapsed() >= OUTDATED && Some(outages.world.last_change_of_hands) != last_change;
+            let is_outdated = took >= OUTDATED && Some(outages.world.last_change_of_hands) != self.round.last_change;
             // After this node was paused, all regions but the first to answer seem silent for a moment.
-            let is_useless = situation.interrupts(began.elapsed());
-            if is_outdated || is_useless && (was_useless || situation.sharing == Sharing::Stalled) {
+            let is_useless = situation.interrupts(took);
+            if is_outdated || is_useless && (self.round.was_useless || situation.sharing == Sharing::Stalled) {
                 return outages.error(self.own_outage(&outages).or_else(|| outages.any()).unwrap_or(outages.here));
             }
-            was_useless = is_useless;
+            self.round.was_useless = is_useless;
         }
     }
 
     /// Waits until another attempt may succeed, or returns the error.
-    pub async fn recover_from(&mut self, error: Unavailable) -> Result<(), Unavailable> {
+    pub async fn wait(&mut self, context: &mut Context, error: Unavailable) -> Result<(), Unavailable> {
+        let is_handover = error.may_be_partition() && (self.is_handing_over() || self.may_be_unheard_handover(&error));
         let failed = Instant::now();
-        while let Some(outages) = self.outages() {
+        while let Some(outages) = self.outages().filter(|_| self.caller.is_some() || is_handover) {
             let cause = match outages.cause_of(&error, self.has_met_outage) {
                 Cause::Lasting | Cause::Transient if self.is_handing_over() => Cause::Outage,
                 Cause::Lasting if self.may_be_unheard_handover(&error) => Cause::Transient,
@@ -179,42 +183,39 @@ impl<'a> Waiter<'a> {
             match if self.is_hopeless() { Decision::Fail } else { situation.decide(cause) } {
                 // The pause grows with the age, so that an error which persists causes no flood.
                 Decision::Retry if situation.idle_for >= (situation.age / 64).max(CHECK_EVERY) => {
-                    self.deadline = Some(Deadline::after(situation.deadline().saturating_sub(situation.age)));
+                    // A step of another region's request keeps that one's limit.
+                    if self.deadline.is_open() {
+                        context.deadline = self.deadline.ending_in(situation.deadline().saturating_sub(situation.age));
+                    }
+                    self.round = Round::new(self.route);
                     return Ok(());
                 }
                 Decision::Retry | Decision::Wait => {}
                 Decision::GiveWay => {
-                    self.connection.note_gave_up();
+                    self.caller.iter().for_each(Caller::note_gave_up);
                     break;
                 }
                 Decision::Fail => {
                     if situation.awaits_own_region() && cause != Cause::Refusal {
-                        self.connection.note_overdue();
+                        self.caller.iter().for_each(Caller::note_overdue);
                     }
                     break;
                 }
             }
-            self.place = self.place.take().or_else(|| self.route.waiting.places.try_acquire().ok());
-            if self.place.is_none() {
+            self.permit = self.permit.take().or_else(|| self.route.waiting.places.try_acquire().ok());
+            if self.permit.is_none() {
                 break;
             }
             self.has_met_outage |= cause == Cause::Outage || situation.awaits_own_region();
-            // However short the wait, a later logout can overtake it.
-            if self.has_met_outage || situation.age > situation.timing.usual_request() {
-                self.note_delayed();
-            }
+            self.note_waiting(context);
             sleep(CHECK_EVERY).await;
         }
         Err(error)
     }
 
-    /// As [`Self::recover_from`], if a planned handover is the cause.
-    pub async fn recover_in_handover(&mut self, error: Unavailable) -> Result<(), Unavailable> {
-        if self.is_handing_over() || self.may_be_unheard_handover(&error) {
-            self.recover_from(error).await
-        } else {
-            Err(error)
-        }
+    fn note_waiting(&self, context: &mut Context) {
+        context.note_waiting(Delay::Outage);
+        self.place.into_iter().for_each(Place::take);
     }
 
     /// Whether a planned handover is making progress. One that has lost a region is an outage.
@@ -237,22 +238,10 @@ impl<'a> Waiter<'a> {
             && outages.silent_partner().is_some_and(|partner| !self.keys.iter().any(|key| is_homed_in(partner, key)))
     }
 
-    /// Waits while the keys are known to have no usable primary.
-    pub async fn until_served(&mut self) -> Result<(), Unavailable> {
-        match self.outages().and_then(|outages| Some(outages.error(self.own_outage(&outages)?))) {
-            Some(error) => Box::pin(self.recover_from(error)).await,
-            None => Ok(()),
-        }
-    }
-
     /// Whether any region has an outage, this one included.
     pub fn may_meet_outage(&self) -> bool {
         self.route.host.connectivity() != Connectivity::Connected
             || self.outages().is_some_and(|outages| outages.any().is_some())
-    }
-
-    pub fn has_waited(&self) -> bool {
-        self.deadline.is_some()
     }
 
     pub fn has_replica(&self) -> bool {
@@ -261,13 +250,6 @@ impl<'a> Waiter<'a> {
 
     pub fn replica(&self, key: &Key) -> Option<Arc<Record>> {
         self.route.host.shards.get(self.shard)?.group.machine().record(key)
-    }
-
-    fn note_delayed(&self) {
-        let since = self.route.host.now_ms().saturating_sub(sojourn_storage::env::millis(self.age.elapsed()));
-        // Without a replica, any key may be one.
-        let sessions = self.keys.iter().filter(|key| !self.has_replica() || self.route.had_session(key, since));
-        self.connection.note_delayed(sessions.map(|&key| key.clone()).collect());
     }
 
     fn outages(&self) -> Option<Outages<'a>> {
@@ -283,6 +265,7 @@ impl<'a> Waiter<'a> {
 
     fn situation(&self, outages: &Outages<'_>, idle_for: Duration) -> Situation {
         let are_unknown = || self.has_replica() && self.keys.iter().all(|key| self.replica(key).is_none());
+        let is_brief = outages.world.is_failing_back() || self.is_handing_over();
         Situation {
             timing: self.health.timing(),
             connectivity: self.route.host.connectivity(),
@@ -290,21 +273,19 @@ impl<'a> Waiter<'a> {
                 _ if self.own_outage(outages).is_some() => Exposure::Primary,
                 Some(_) if outages.block_lookups() && are_unknown() => Exposure::Lookup,
                 // The lookup goes on without a region that is nobody's primary, as soon as the shard's leader notices its silence too.
-                Some(region) if !self.is_write && !outages.affect(region, true) && are_unknown() => Exposure::None,
+                Some(region) if self.place.is_none() && !outages.affect(region, true) && are_unknown() => {
+                    Exposure::None
+                }
                 Some(_) => Exposure::Possible,
                 None => Exposure::None,
             },
-            sharing: if outages.world.is_failing_back() || self.is_handing_over() {
-                Sharing::Alone
-            } else {
-                self.connection.sharing()
-            },
-            client: match self.connection.has_disconnected() {
+            sharing: self.caller.as_ref().filter(|_| !is_brief).map_or(Sharing::Alone, Caller::sharing),
+            client: match self.caller.as_ref().is_some_and(Caller::has_disconnected) {
                 true => Client::Gone,
                 false if self.is_overdue => Client::Overdue,
                 false => Client::Waiting,
             },
-            age: self.age.elapsed(),
+            age: self.deadline.age(&self.route.host.env),
             failing_for: self.failing.map_or(Duration::ZERO, |(_, since)| since.elapsed()),
             idle_for,
         }
@@ -312,13 +293,14 @@ impl<'a> Waiter<'a> {
 
     /// Whether this region's outage is a long one, and the client has waited long enough, also in a queue.
     fn is_hopeless(&self) -> bool {
+        let queued = self.caller.as_ref().map_or(Duration::ZERO, Caller::longest_wait);
         self.route.host.connectivity() == Connectivity::Isolated
-            && (self.is_overdue || self.age.elapsed().max(self.connection.longest_wait()) >= RECONNECT)
+            && (self.is_overdue || self.deadline.age(&self.route.host.env).max(queued) >= RECONNECT)
     }
 
     /// A home region of the keys that has an outage, by this node's replica.
     fn own_outage(&self, outages: &Outages<'_>) -> Option<RegionId> {
-        let needs_commits = self.is_write || self.connection.is_shared();
+        let needs_commits = self.place.is_some() || self.caller.as_ref().is_some_and(Caller::is_shared);
         let mut homes = self.keys.iter().filter_map(|key| Some(self.replica(key)?.home));
         homes.find(|home| outages.affect(*home, needs_commits))
     }

@@ -1,0 +1,188 @@
+//! Makes a connection's saves name the sessions that they mean: see [`sojourn_core::late_saves`].
+
+use super::context::Context;
+use crate::{
+    backend::{
+        Unavailable,
+        caller::{Caller, Delay},
+    },
+    host::Host,
+};
+use sojourn_consensus::shard::Sessions;
+use sojourn_core::{
+    Answer, Command, Key, Op, Outcome, Query, Stamp,
+    late_saves::{Basis, Known},
+};
+use sojourn_storage::env::millis;
+use std::sync::Arc;
+
+/// The format since which commands carry [`Command::based_on`].
+const BASED_ON_SINCE: u8 = 15;
+
+/// The format since which they can say when they began to wait.
+const DELAYED_SINCE: u8 = 14;
+
+/// What the results of a call will tell about later saves. Each item has the position of its request.
+#[derive(Default)]
+pub(super) struct Awaited {
+    /// Live sessions of the local replica. A reply may show that they are deleted before the replica does.
+    sessions: Vec<(usize, Key, Basis)>,
+    /// Saves that follow a delayed read.
+    saves: Vec<(usize, Key)>,
+    has_delete: bool,
+}
+
+impl Awaited {
+    /// Names the sessions of a connection's writes as they enter the pipeline, in their order.
+    pub fn of_writes(host: &Host, context: &mut Context, commands: &mut [Command]) -> Self {
+        let mut awaited = Self::default();
+        let Some(caller) = context.caller.clone() else { return awaited };
+        if host.connectivity().is_cut_off() {
+            context.delay = context.delay.max(Some(Delay::Queue));
+        }
+        let now = host.now_ms();
+        for (position, command) in commands.iter_mut().enumerate() {
+            name_sessions(host, context, command, |key| {
+                let read = caller.delayed_read(key);
+                awaited.saves.extend(read.map(|_| (position, key.clone())));
+                read
+            });
+            awaited.has_delete |= note_deletes(&caller, command, now);
+            if command.op.logs_out(now) {
+                awaited.watch(host, position, &command.key);
+            }
+        }
+        awaited
+    }
+
+    /// For reads that have waited. Their clients may save a new session where they find none.
+    pub fn of_reads(host: &Host, context: &Context, queries: &[Query]) -> Self {
+        let mut awaited = Self::default();
+        for (position, query) in queries.iter().enumerate() {
+            if let (Query::Get { key, .. }, Some(_), Some(_)) = (query, &context.caller, context.delay) {
+                awaited.watch(host, position, key);
+            }
+        }
+        awaited
+    }
+
+    fn watch(&mut self, host: &Host, position: usize, key: &Key) {
+        let live = replica(host, key).and_then(|sessions| Basis::of(key, &*sessions.record(key)?));
+        self.sessions.extend(live.map(|session| (position, key.clone(), session)));
+    }
+
+    pub fn note_outcomes(self, host: &Host, context: &Context, outcomes: &[Result<Outcome, Unavailable>]) {
+        let is_applied =
+            |outcome: &Result<Outcome, _>| outcome.as_ref().is_ok_and(|it| !matches!(it, Outcome::Refused(_)));
+        self.note_deleted(host, |position| outcomes.get(position).is_some_and(is_applied));
+        if let Some(caller) = context.caller.as_ref().filter(|_| self.has_delete) {
+            caller.note_delete_answered();
+        }
+        // A script whose keys have changed runs again, and a client may repeat a save that has failed.
+        let is_decided = |position: usize| matches!(outcomes.get(position), Some(Ok(it)) if *it != Outcome::Nothing);
+        for (_, key) in self.saves.iter().filter(|(position, _)| is_decided(*position)) {
+            context.caller.iter().for_each(|caller| caller.note_saved(key));
+        }
+    }
+
+    pub fn note_answers(self, host: &Host, context: &Context, queries: &[Query], answers: &[Option<Answer>]) {
+        self.note_deleted(host, |position| matches!(answers.get(position), Some(Some(Answer::Record(None)))));
+        let Some(caller) = context.caller.as_ref().filter(|_| context.delay == Some(Delay::Outage)) else { return };
+        for pair in queries.iter().zip(answers) {
+            if let (Query::Get { key, .. }, Some(Answer::Record(found))) = pair {
+                caller.note_delayed_read(key, found.as_ref().map(|view| Basis::of_read(key, view)));
+            }
+        }
+    }
+
+    fn note_deleted(&self, host: &Host, is_gone: impl Fn(usize) -> bool) {
+        for (_, key, session) in self.sessions.iter().filter(|(position, ..)| is_gone(*position)) {
+            replica(host, key).iter().for_each(|sessions| sessions.note_deleted(*session));
+        }
+    }
+}
+
+/// Adds to a connection's command the sessions that it saves: those that were live when it arrived, if it has waited, and those that
+/// `delayed_read` returns.
+pub(super) fn name_sessions(
+    host: &Host,
+    context: &Context,
+    command: &mut Command,
+    mut delayed_read: impl FnMut(&Key) -> Option<Basis>,
+) {
+    let Some(caller) = &context.caller else { return };
+    let Command { key, op, based_on, .. } = &mut *command;
+    let mut deleted = Vec::new();
+    op.each_step(key, &mut |key, step| {
+        let saved = match step {
+            Op::Run { keys, .. } => &keys[..],
+            step if step.writes_session() => std::slice::from_ref(key),
+            step => return deleted.extend(step.deletes().then_some(key)),
+        };
+        for key in saved {
+            let waited =
+                context.delay.filter(|_| !caller.has_deleted(key)).and_then(|_| known_session(host, context, key));
+            // Some clients save by deleting and writing again, so each of their saves replaces the session.
+            let waited =
+                waited.map(|basis| if deleted.contains(&key) { Basis { deadline: 0, ..basis } } else { basis });
+            for basis in waited.into_iter().chain(delayed_read(key)) {
+                if !based_on.contains(&basis) {
+                    based_on.push(basis);
+                }
+            }
+        }
+    });
+    if !command.based_on.is_empty() && host.written().now() < BASED_ON_SINCE {
+        name_in_earlier_format(host, context, command);
+    }
+}
+
+/// The session that this node knew under `key` when the request arrived.
+fn known_session(host: &Host, context: &Context, key: &Key) -> Option<Basis> {
+    match replica(host, key).map_or(Known::Nothing, |sessions| sessions.known_at(context.sent_after, key)) {
+        Known::Session(session) => Some(session),
+        Known::NoSession => None,
+        // Without a version to name, the node's own clock is all there is.
+        Known::Nothing => Some(Basis::since(key, arrival_stamp(host, context) + 1)),
+    }
+}
+
+fn arrival_stamp(host: &Host, context: &Context) -> Stamp {
+    host.now_ms().saturating_sub(millis(context.sent_after.elapsed()))
+}
+
+/// Until an upgrade is finalized, a command has one time or flag for all its keys.
+fn name_in_earlier_format(host: &Host, context: &Context, command: &mut Command) {
+    let named = std::mem::take(&mut command.based_on);
+    let of_key = |key: &Key| named.iter().find(|basis| basis.key_hash == key.hash());
+    if host.written().now() >= DELAYED_SINCE {
+        let only = of_key(&command.key).filter(|_| command.keys().iter().all(|key| **key == command.key));
+        let since = only.map_or_else(|| arrival_stamp(host, context), |basis| basis.incarnation);
+        command.rules.delayed_since.get_or_insert(since);
+        command.rules.had_session |= only.is_some_and(|basis| basis.deadline > host.now_ms());
+    } else {
+        let mut deletes = false;
+        command.op.each_step(&command.key, &mut |_, op| deletes |= op.deletes());
+        let is_session =
+            |key: &Key| of_key(key).is_some() && replica(host, key).is_some_and(|it| it.record(key).is_some());
+        command.rules.refuse_after_destroy |= !deletes && command.keys().into_iter().all(is_session);
+    }
+}
+
+/// Notes the keys that a command leaves deleted, and returns whether there are any.
+fn note_deletes(caller: &Caller, command: &Command, now: Stamp) -> bool {
+    let mut deleted = Vec::new();
+    command.op.each_step(&command.key, &mut |key, op| {
+        if op.deletes() || op.logs_out(now) || matches!(op, Op::Rename { .. }) {
+            deleted.push(key);
+        } else if op.writes_session() {
+            deleted.retain(|other| *other != key);
+        }
+    });
+    deleted.iter().for_each(|key| caller.note_deleted(key));
+    !deleted.is_empty()
+}
+
+fn replica(host: &Host, key: &Key) -> Option<Arc<Sessions>> {
+    host.sessions(host.agreed()?.slots.shard(key.slot()))
+}

@@ -1,0 +1,146 @@
+//! Keeps a save that Sojourn has delayed from undoing a logout.
+//!
+//! A waiting save names the session that it means, its [`Basis`]. The primary drops the whole request if a delete has ended that session.
+//! A request may have waited for a while before its node looks at it, so each replica remembers in which order it learned of
+//! [deletes](RecentDeletes). `tests/late_save_model.rs` checks every interleaving of a save with deletes and replication.
+
+use crate::{Condition, Key, Kind, Life, Op, Record, Stamp, View};
+use std::collections::{BTreeMap, VecDeque};
+
+/// The session that a save is based on. Both stamps are those of the session's primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Basis {
+    /// The [hash](Key::hash) of its key.
+    pub key_hash: u64,
+    /// The stamp of its incarnation.
+    pub incarnation: Stamp,
+    /// Its deadline: another session that began before this has followed a delete. 0 if such a session may be overwritten.
+    pub deadline: Stamp,
+}
+
+impl Basis {
+    /// That of a save which waits while `record` is the session under `key`.
+    pub fn of(key: &Key, record: &Record) -> Option<Self> {
+        (record.life == Life::Live && record.is_like_session()).then(|| Self {
+            key_hash: key.hash(),
+            incarnation: record.incarnation.stamp,
+            deadline: record.deadline(),
+        })
+    }
+
+    /// That of a save which follows a delayed read. Its client may have read a later session on another connection.
+    pub fn of_read(key: &Key, view: &View) -> Self {
+        Self::since(key, view.incarnation.stamp)
+    }
+
+    /// Any session under `key` that is deleted from `stamp` on.
+    pub fn since(key: &Key, stamp: Stamp) -> Self {
+        Self { key_hash: key.hash(), incarnation: stamp, deadline: 0 }
+    }
+
+    /// Whether a delete has ended the session, given the current `record` of its key. A session that has expired may start again.
+    pub fn was_deleted(self, record: &Record) -> bool {
+        let stamp = record.incarnation.stamp;
+        match record.life.get() {
+            Life::Dead { at, expired, .. } => !expired && record.is_like_session() && at.max(stamp) >= self.incarnation,
+            Life::Live => self.incarnation < stamp && stamp < self.deadline,
+        }
+    }
+
+    /// The session that was deleted, if a change at `now` from `before` to `after` shows one. A stream may skip its tombstone.
+    pub(crate) fn deleted_by(key: &Key, before: Option<&Record>, after: &Record, now: Stamp) -> Option<Self> {
+        let is_delete = matches!(after.life.get(), Life::Dead { expired: false, .. });
+        let is_other = before.is_none_or(|before| before.incarnation != after.incarnation);
+        match before.filter(|before| before.life == Life::Live) {
+            Some(before) if is_delete || is_other && before.is_live(now) => Self::of(key, before),
+            None if is_delete && is_other && after.is_like_session() => Some(Self::since(key, after.incarnation.stamp)),
+            Some(_) | None => None,
+        }
+    }
+}
+
+impl Record {
+    /// Whether this can be a user's session. Indexes have other types, and locks a timeout of a minute or less.
+    pub fn is_like_session(&self) -> bool {
+        matches!(self.kind, Kind::String | Kind::Hash) && !self.is_brief()
+    }
+}
+
+impl Op {
+    /// Whether it writes contents that its client has read or made before. Counters, locks and collections do not.
+    pub fn writes_session(&self) -> bool {
+        match self {
+            Self::Set { condition, .. } => *condition != Condition::IfAbsent,
+            op => op.is_save() || matches!(op, Self::Restore { .. }),
+        }
+    }
+}
+
+/// What a node knew of a key when a request arrived.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Known {
+    /// This session, or any after the last one that has ended. It may have been deleted since.
+    Session(Basis),
+    /// That it is no session, or that a delete has just ended it.
+    NoSession,
+    /// Nothing, or it no longer remembers.
+    Nothing,
+}
+
+/// The latest deletes that a replica has learned of. `T` orders the events of its node.
+#[derive(Debug)]
+pub struct RecentDeletes<T> {
+    capacity: usize,
+    /// By key hash: when the last one was learned, and what it ended.
+    last: BTreeMap<u64, (T, Basis)>,
+    order: VecDeque<(T, u64)>,
+    /// Those that were learned until then may be missing.
+    forgotten: Option<T>,
+}
+
+impl<T: Copy + Ord> RecentDeletes<T> {
+    /// Remembers up to `capacity` deletes.
+    pub fn new(capacity: usize) -> Self {
+        Self { capacity, last: BTreeMap::new(), order: VecDeque::new(), forgotten: None }
+    }
+
+    /// Notes that a session was deleted. The node may learn that from a reply before its replica does.
+    pub fn note(&mut self, deleted: Basis, now: T) {
+        if self.last.get(&deleted.key_hash).is_some_and(|(_, known)| known.incarnation >= deleted.incarnation) {
+            return;
+        }
+        if self.order.len() >= self.capacity
+            && let Some((learned, hash)) = self.order.pop_front()
+        {
+            self.forgotten = self.forgotten.max(Some(learned));
+            if self.last.get(&hash).is_some_and(|(last, _)| *last == learned) {
+                self.last.remove(&hash);
+            }
+        }
+        self.last.insert(deleted.key_hash, (now, deleted));
+        self.order.push_back((now, deleted.key_hash));
+    }
+
+    /// Notes that the replica has changed without passing through each delete, as by a snapshot.
+    pub fn note_gap(&mut self, now: T) {
+        self.forgotten = Some(now);
+    }
+
+    /// What the node knew of `key` when a request `arrived`. `record` is what its replica has now.
+    pub fn known_at(&self, arrived: T, key: &Key, record: Option<&Record>) -> Known {
+        let last = self.last.get(&key.hash());
+        match (last, record) {
+            (Some((learned, deleted)), _) if *learned > arrived => Known::Session(*deleted),
+            (_, Some(record)) if record.life == Life::Live => Basis::of(key, record)
+                .filter(|live| last.is_none_or(|(_, deleted)| deleted.incarnation < live.incarnation))
+                .map_or(Known::NoSession, Known::Session),
+            // The save may mean a later session, which has not reached this replica yet.
+            (_, Some(ended)) if self.forgotten < Some(arrived) => {
+                let at = if let Life::Dead { at, expired: false, .. } = ended.life.get() { at } else { 0 };
+                let last_end = at.max(ended.incarnation.stamp);
+                Known::Session(Basis::since(key, last_end + 1))
+            }
+            _ => Known::Nothing,
+        }
+    }
+}
