@@ -114,7 +114,6 @@ async fn decodings_per_set(region: &Region) -> Vec<usize> {
 
 async fn check(region: &Region) {
     let (allocations, decodings) = (allocations_per_get(region).await, decodings_per_set(region).await);
-    println!("{allocations} allocations per GET, {decodings:?} decodings per SET");
     assert!(allocations <= 5.0, "{allocations} allocations per GET");
     assert_eq!(decodings, [1; NODES]);
 }

@@ -29,7 +29,6 @@ pub type Tell = fn(&mut Reply, &mut Results<'_, Outcome>) -> Result<(), Error>;
 pub type Finish = Box<dyn FnOnce(&mut Session, &mut Reply) -> Result<(), Error> + Send>;
 
 /// What remains to be done for a command.
-#[expect(clippy::large_enum_variant, reason = "a single read takes no allocation")]
 pub enum Plan {
     /// Nothing: the reply is written already.
     Done,

@@ -25,9 +25,9 @@ pub struct Caller(Arc<Mutex<State>>);
 /// What has made a request wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Delay {
-    /// A queue of this node.
+    /// A queue of this node, or an election.
     Queue,
-    /// An outage, an election or a process pause. The requests that it has held all resume at once.
+    /// An outage or a process pause. It lasts long enough for users to log out, and all that it has held resumes at once.
     Outage,
 }
 

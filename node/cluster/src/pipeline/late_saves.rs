@@ -10,7 +10,7 @@ use crate::{
 };
 use sojourn_consensus::shard::Sessions;
 use sojourn_core::{
-    Answer, Command, Key, Op, Outcome, Query, Stamp,
+    Answer, Command, Key, Op, Outcome, Query, Refusal, Stamp,
     late_saves::{Basis, Known},
 };
 use sojourn_storage::env::millis;
@@ -78,8 +78,12 @@ impl Awaited {
         if let Some(caller) = context.caller.as_ref().filter(|_| self.has_delete) {
             caller.note_delete_answered();
         }
-        // A script whose keys have changed runs again, and a client may repeat a save that has failed.
-        let is_decided = |position: usize| matches!(outcomes.get(position), Some(Ok(it)) if *it != Outcome::Nothing);
+        // A script runs again if its keys have changed or moved, and a client may repeat a save that has failed.
+        let is_decided = |position: usize| {
+            let is_final =
+                |outcome: &Outcome| !matches!(outcome, Outcome::Nothing | Outcome::Refused(Refusal::Deferred));
+            outcomes.get(position).is_some_and(|outcome| outcome.as_ref().is_ok_and(is_final))
+        };
         for (_, key) in self.saves.iter().filter(|(position, _)| is_decided(*position)) {
             context.caller.iter().for_each(|caller| caller.note_saved(key));
         }
@@ -163,8 +167,10 @@ fn name_in_earlier_format(host: &Host, context: &Context, command: &mut Command)
     } else {
         let mut deletes = false;
         command.op.each_step(&command.key, &mut |_, op| deletes |= op.deletes());
-        let is_session =
-            |key: &Key| of_key(key).is_some() && replica(host, key).is_some_and(|it| it.record(key).is_some());
+        let is_session = |key: &Key| {
+            let known = of_key(key).zip(replica(host, key).and_then(|sessions| sessions.record(key)));
+            known.is_some_and(|(basis, record)| record.is_live(host.now_ms()) || basis.was_deleted(&record))
+        };
         command.rules.refuse_after_destroy |= !deletes && command.keys().into_iter().all(is_session);
     }
 }

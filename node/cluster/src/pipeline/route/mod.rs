@@ -17,9 +17,11 @@ mod part;
 mod reads;
 pub(crate) mod request_ids;
 mod retry;
+mod shared_writes;
 mod sharing;
 mod topology;
 mod waiting_room;
+mod write_plan;
 mod writes;
 
 use super::{context::Context, encode::Codec, propose::ShardLeader};

@@ -63,6 +63,8 @@ pub(super) struct Retry<'a> {
     pub leader: LeaderWait,
     /// `None` if the part fails in an outage.
     pub outage: Option<OutageWait<'a>>,
+    /// Whether it has had to wait for a leader.
+    pub has_failed: bool,
     /// An error that says that the write was applied, which later ones must not hide.
     unconfirmed: Option<Unavailable>,
 }
@@ -70,12 +72,13 @@ pub(super) struct Retry<'a> {
 impl<'a> Retry<'a> {
     pub fn new<R>(route: &'a ShardRouter, part: &mut Part<R>, outage: Option<OutageWait<'a>>) -> Self {
         let shared = part.history.shared_attempt.take();
-        if shared.is_some() {
-            part.context.note_waiting(Delay::Outage);
+        let has_failed = shared.is_some();
+        if has_failed {
+            part.context.note_waiting(Delay::Queue);
         }
         let mut leader = shared.unwrap_or_else(|| LeaderWait::new(route, part.shard));
         leader.is_in_doubt |= part.history.may_be_applied;
-        Self { route, shard: part.shard, leader, outage, unconfirmed: None }
+        Self { route, shard: part.shard, leader, outage, has_failed, unconfirmed: None }
     }
 
     /// Waits for what is known to stand in the way of a first attempt.
@@ -124,7 +127,8 @@ impl<'a> Retry<'a> {
             return Err(error);
         }
         if self.leader.was_sent || self.route.lead(self.shard).is_none() {
-            context.note_waiting(if error == WriteError::Overloaded { Delay::Queue } else { Delay::Outage });
+            self.has_failed = true;
+            context.note_waiting(Delay::Queue);
         }
         Ok(())
     }

@@ -47,7 +47,13 @@ impl Default for WaitingRoom {
 }
 
 impl WaitingRoom {
-    pub fn is_empty(&self) -> bool {
+    /// Whether a save or delete of `key` is waiting.
+    pub fn has(&self, key: &Key) -> bool {
+        let all = (key.hash(), (Duration::ZERO, 0))..=(key.hash(), (Duration::MAX, u64::MAX));
+        !self.is_empty() && self.queues.lock().range(all).next().is_some()
+    }
+
+    fn is_empty(&self) -> bool {
         self.entered.load(Relaxed) == self.left.load(Relaxed)
     }
 

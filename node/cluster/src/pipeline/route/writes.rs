@@ -1,36 +1,31 @@
 //! Takes writes to the leaders of their shards.
-//!
-//! A node routes by the slot table as it knows it. That may be old, and it does not show a slot that is being moved. The shards know
-//! better: one that does not serve a slot changes nothing, and names the other shard as long as it can.
 
 use super::{
     Report, ShardRouter,
-    backpressure::Room,
     in_doubt::Baseline,
     leader_cache::KnownLeader,
-    leader_wait::LeaderWait,
     outage_wait::OutageWait,
     part::{Fate, Part, Progress, run_all},
     retry::{Failure, Retry},
-    sharing::{Flush, Shared},
+    sharing::Shared,
     waiting_room::Place,
+    write_plan::Planned,
 };
 use crate::{
     backend::{RETRY_AFTER_MS, RETRY_PAUSE, Results, Unavailable, caller::Delay, only},
-    pipeline::{Pipeline, context::Context, late_saves::name_sessions},
+    pipeline::{Pipeline, context::Context},
     routing::{
         Deadline, ForwardScope,
         writes::{HAS_RUN, is_redirect},
     },
     rpc::local,
 };
-use futures::future::{Either, FutureExt, ready};
-use sojourn_consensus::shard::{FRAGMENTS_SINCE, WriteBatch, WriteError};
+use futures::future::{Either, ready};
+use sojourn_consensus::shard::{WriteBatch, WriteError};
 use sojourn_core::{
-    Command, Op, Outcome, Refusal, ShardId, State,
+    Command, Op, Outcome, Refusal, ShardId,
     control::ControlState,
     timing::{CALL, RECONNECT},
-    touch::may_touch,
 };
 use std::{
     iter::repeat_with,
@@ -39,20 +34,7 @@ use std::{
         atomic::{AtomicBool, Ordering::Relaxed},
     },
 };
-use tokio::time::{Instant, sleep};
-
-/// The most that is written in one step, unless it moves whole sessions. A log with the usual segments has room for such an
-/// entry even without fragments.
-const WRITTEN_AT_ONCE_MIB_MAX: usize = 24;
-
-/// A larger value shares no batch.
-const SHARED_BYTES_MAX: usize = 8 << 10;
-
-/// The commands of the next attempt, with room for them in their shard.
-struct Planned<'a> {
-    batch: WriteBatch,
-    room: Room<'a>,
-}
+use tokio::time::sleep;
 
 impl ShardRouter {
     /// As [`Backend::write_reporting`](crate::backend::Backend::write_reporting). Writes of sessions that another region orders are
@@ -97,56 +79,6 @@ impl ShardRouter {
             Part::by_shard(context, commands, has_first_pass, |_, command| region.slots.shard(command.key.slot()));
         parts.iter_mut().zip(shared_attempt).for_each(|(part, attempt)| part.history.shared_attempt = Some(*attempt));
         Box::pin(run_all(count, parts, Command::keys, Some(&report), |part| self.write_part(part))).await
-    }
-
-    /// Only a new, small save or touch that probably needs no other region has one: nothing about it can make a whole batch fail.
-    fn lane_of_writes(&self, context: &Context, commands: &[Command]) -> Option<(ShardId, bool)> {
-        let [Command { key, op, rules, .. }] = commands else { return None };
-        let is_small = match op {
-            Op::Set { value, get, .. } => !get && value.len() <= SHARED_BYTES_MAX,
-            op => matches!(op, Op::Touch | Op::SetExpiry { .. }),
-        };
-        let region = self.host.agreed()?;
-        let shard = region.slots.shard(key.slot());
-        let is_remote = |state: &State| state.home_elsewhere(key).is_some();
-        let may_share = is_small
-            && context.scope == ForwardScope::World
-            && context.deadline.is_open()
-            && context.delay != Some(Delay::Outage)
-            && self.waiting.is_empty()
-            && self.host.peers.supports(local::WRITE_IMMEDIATE)
-            && region.namespaces.get(&key.namespace())?.policy.ack_regions == 0
-            && self.host.router().ok()?.is_none_or(|router| {
-                (rules.migration_home.is_none()
-                    && !rules.bypasses_migration
-                    && router.has_receipts()
-                    && !router.is_handing_over())
-                    && !self.host.shards.get(shard).is_some_and(|held| held.group.machine().audit(is_remote))
-            });
-        may_share.then(|| (shard, may_touch(op)))
-    }
-
-    async fn flush_writes(self: Arc<Self>, shard: ShardId, began: Instant, mut shared: Flush<Command, Outcome>) {
-        let commands: Arc<[Command]> = shared.requests().await.into();
-        let (batch, mut wait) = (WriteBatch::sharing(commands.clone()), LeaderWait::new(&self, shard));
-        let scope = if self.host.router.get().is_some() { ForwardScope::Immediate } else { ForwardScope::World };
-        let room = self.backpressure.room(shard, &commands, &batch, true).now_or_never().and_then(Result::ok);
-        let (mut outcomes, mut failed) = (Vec::new().into_iter(), None);
-        if let Some(room) = room.filter(|_| !commands.is_empty() && !self.host.pauses.was_paused_since(began)) {
-            let once = |lead, deadline| self.write_once((shard, lead), scope, &batch, deadline);
-            match Box::pin(wait.attempt(&self, Deadline::open(&self.host.env), Some(batch.bytes().len()), once)).await {
-                Ok(written) => (outcomes, ()) = (written.into_iter(), room.served()),
-                Err(_) => failed = wait.was_sent.then_some(wait),
-            }
-        }
-        let is_final = |outcome: &Outcome| {
-            !is_deferred(outcome)
-                && !matches!(outcome, Outcome::Refused(Refusal::SlotMoved { .. } | Refusal::Abroad { .. }))
-        };
-        shared.respond(commands.iter().map(|command| match outcomes.next().filter(is_final) {
-            Some(outcome) => Shared::Served(outcome),
-            None => Shared::HandedBack(command.clone(), failed.clone().map(Box::new)),
-        }));
     }
 
     /// The loop of writes.
@@ -206,7 +138,7 @@ impl ShardRouter {
         planned: &mut Option<Planned<'a>>,
     ) -> Result<Vec<Outcome>, Failure> {
         let is_repeated = retry.leader.was_sent;
-        if part.context.delay == Some(Delay::Outage) {
+        if retry.has_failed || part.context.delay == Some(Delay::Outage) {
             place.take();
         }
         // Commands whose sessions are in several shards never reach one of them: it would take sessions of the others for missing.
@@ -249,65 +181,6 @@ impl ShardRouter {
                 .map_err(Failure::Other)?;
         }
         Ok(outcomes)
-    }
-
-    /// Encodes the part's first `count` commands, or all, and waits for room. Saves that have waited by then name their sessions.
-    async fn plan_writes<'a, 'p>(
-        &'a self,
-        part: &mut Part<Command>,
-        scope: ForwardScope,
-        count: Option<usize>,
-        planned: &'p mut Option<Planned<'a>>,
-    ) -> Result<&'p Planned<'a>, Unavailable> {
-        let encode = |commands: &Arc<[Command]>| {
-            WriteBatch::sharing(count.map_or_else(|| commands.clone(), |count| commands[..count].into()))
-        };
-        let mut plan = match planned.take() {
-            Some(plan) => plan,
-            None => {
-                let batch = encode(&part.requests);
-                let (commands, is_windowed) =
-                    (batch.commands(), part.context.caller.is_some() && self.needs_no_other_region(scope, part));
-                self.check_size(&commands, &batch)?;
-                let room = self.backpressure.room(part.shard, &commands, &batch, is_windowed).await?;
-                if room.has_waited {
-                    part.context.note_waiting(Delay::Queue);
-                }
-                Planned { batch, room }
-            }
-        };
-        part.context.check_pauses(&self.host);
-        if part.context.caller.is_some()
-            && part.context.delay.is_some()
-            && !std::mem::replace(&mut part.history.is_named, true)
-        {
-            let mut commands = part.requests.to_vec();
-            commands.iter_mut().for_each(|command| name_sessions(&self.host, &part.context, command, |_| None));
-            part.requests = commands.into();
-            plan.batch = encode(&part.requests);
-        }
-        Ok(planned.insert(plan))
-    }
-
-    /// Only such writes count against a namespace's window, which has to follow the local log.
-    fn needs_no_other_region(&self, scope: ForwardScope, part: &Part<Command>) -> bool {
-        let needs_no_ack = |command: &Command| {
-            self.host.region().namespaces.get(&command.key.namespace()).is_some_and(|it| it.policy.ack_regions == 0)
-        };
-        self.host.router.get().is_none()
-            || scope == ForwardScope::Immediate && part.requests.first().is_some_and(needs_no_ack)
-    }
-
-    fn check_size(&self, commands: &[Command], batch: &WriteBatch) -> Result<(), Unavailable> {
-        let is_limited = || {
-            self.host.written().now() < FRAGMENTS_SINCE || !commands.iter().all(|command| command.op.moves_sessions())
-        };
-        if batch.bytes().len() > WRITTEN_AT_ONCE_MIB_MAX << 20 && is_limited() {
-            let text =
-                format!("a single write to a shard cannot exceed {WRITTEN_AT_ONCE_MIB_MAX} MiB; split the write");
-            return Err(Unavailable::Refused(text));
-        }
-        Ok(())
     }
 
     /// An attempt that may have been applied must not be followed by one that waits for the next region to act.
@@ -357,23 +230,6 @@ impl ShardRouter {
             || has_same_primaries && (lacks_primary || matches!(error, Unavailable::NotCopied { .. }))
     }
 
-    /// Whether the sessions of a command are in several shards. Each region divides the slots in its own way, so what
-    /// another region sends as a command for one shard may concern several here.
-    fn is_apart(&self, command: &Command) -> bool {
-        command.op.may_span_keys() && self.next_shard(command, None).is_none()
-    }
-
-    /// The shard that was `named` by the one that refused, or else the one in the slot table. `None` if the sessions of the command are
-    /// in several shards by now.
-    fn next_shard(&self, command: &Command, named: Option<ShardId>) -> Option<ShardId> {
-        let (region, keys, slot) = (self.host.region(), command.keys(), command.key.slot());
-        let shard = region.slots.shard(slot);
-        if keys.iter().all(|key| key.slot() == slot) {
-            return Some(named.unwrap_or(shard));
-        }
-        keys.iter().all(|key| region.slots.shard(key.slot()) == shard).then_some(shard)
-    }
-
     /// Writes commands at one shard under the request ids that they have, as long as `check` accepts the leader before each attempt.
     pub async fn write_shard(
         &self,
@@ -398,7 +254,7 @@ impl ShardRouter {
     }
 
     /// One attempt.
-    async fn write_once(
+    pub(super) async fn write_once(
         &self,
         to @ (shard, lead): (ShardId, KnownLeader),
         scope: ForwardScope,
@@ -430,6 +286,6 @@ fn is_ordered(command: &Command) -> bool {
 }
 
 /// Whether a write with this outcome of [`ForwardScope::Immediate`] has to be sent again.
-fn is_deferred(outcome: &Outcome) -> bool {
+pub(super) fn is_deferred(outcome: &Outcome) -> bool {
     is_redirect(outcome) || *outcome == Outcome::Refused(Refusal::Deferred)
 }
