@@ -15,6 +15,9 @@ use tokio::{
 /// How long the attempts of one command may take together, until the last one begins. Waiting for its turn does not count.
 const ATTEMPTS_TIME_MAX: Duration = Duration::from_secs(5);
 
+/// How much of that one attempt can use up. It may have waited for an outage, after which its keys have often changed.
+const ATTEMPT_COUNTS_MAX: Duration = Duration::from_secs(2);
+
 /// For how long after an attempt in vain the next ones on its session ask for a turn first.
 const CONTENDED_TIME: Duration = Duration::from_secs(1);
 
@@ -49,7 +52,7 @@ where
         if let Attempt::Done(done) = attempt().await? {
             return Ok(Some(done));
         }
-        spent += began.elapsed();
+        spent += began.elapsed().min(ATTEMPT_COUNTS_MAX);
         if let Some(place) = &mut place {
             *place.in_vain_at = Some(Instant::now());
         }
@@ -105,5 +108,24 @@ impl Place<'_> {
             drop(self.turn.take());
             self.turn = self.backend.turn(self.slot, is_contended || self.needs_turn).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_attempt_that_has_waited_for_an_outage_is_not_the_last() {
+        let mut attempts = 0;
+        let attempt = || {
+            attempts += 1;
+            let is_first = attempts == 1;
+            async move {
+                tokio::time::sleep(Duration::from_secs(if is_first { 6 } else { 0 })).await;
+                Ok::<_, ()>(if is_first { Attempt::InVain } else { Attempt::Done(()) })
+            }
+        };
+        assert_eq!(until_written(None, attempt).await, Ok(Some(())));
     }
 }
