@@ -29,6 +29,7 @@ mod region;
 mod residency;
 mod serve;
 mod session;
+mod settings;
 mod sizing;
 mod slots;
 mod slow;
@@ -49,7 +50,7 @@ Exit codes:
   0  success
   1  failure; the error message gives the cause and the fix
   2  invalid arguments
-`sojourn doctor` has its own exit codes.";
+`sojourn doctor` and `sojourn settings diff` have their own exit codes.";
 
 /// A replicated, multi-region session store for web applications that speaks the Redis protocol.
 ///
@@ -71,6 +72,7 @@ enum Command {
     Session(session::SessionArgs),
     Namespace(namespace::NamespaceArgs),
     User(user::UserArgs),
+    Settings(settings::SettingsArgs),
     Region(region::RegionArgs),
     Migrate(migrate::MigrateArgs),
     Export(transfer::export::ExportArgs),
@@ -108,6 +110,7 @@ pub fn run() -> anyhow::Result<()> {
         Command::Session(args) => ask(session::run(args)),
         Command::Namespace(args) => ask(namespace::run(args)),
         Command::User(args) => ask(user::run(args)),
+        Command::Settings(args) => ask(settings::run(args)),
         Command::Region(args) => ask(region::run(args)),
         Command::Migrate(args) => ask(migrate::run(args)),
         Command::Export(args) => ask(transfer::export::run(args)),

@@ -1,16 +1,17 @@
 //! `sojourn namespace`: applications and the settings of their sessions.
 
 mod framework;
-mod stay;
+pub(super) mod stay;
 mod whereabouts;
 
 use super::{
     client::{Client, NodeArgs},
-    consent::{ConsentArgs, or_why_not},
+    consent::{ConsentArgs, PlanArgs, or_why_not},
     flags::{Flags, Table},
     output::{self, table},
     password,
     residency::WaitArgs,
+    settings::{Plan, preview_namespace},
     watch::Shown,
 };
 use clap::{Arg, Args, Subcommand};
@@ -19,7 +20,7 @@ use sojourn_admin::{
     operations,
 };
 use sojourn_gateway::notation::{SETTINGS, about_bytes};
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -61,6 +62,8 @@ enum Act {
     },
     /// Change the settings of a namespace; omitted settings keep their values
     ///
+    /// If the change would end sessions or cannot work in this cluster, the command says so first, and asks on a terminal.
+    ///
     /// With --residency, the command waits until every region stores exactly the sessions that it is allowed to. Ctrl-C
     /// stops the wait but not the change; run the same command to wait again.
     Set {
@@ -75,6 +78,8 @@ enum Act {
         /// Remove the password; only clients on a node's own machine are then accepted
         #[arg(long, conflicts_with = "password")]
         no_password: bool,
+        #[command(flatten)]
+        plan: PlanArgs,
         #[command(flatten)]
         consent: ConsentArgs,
         #[command(flatten)]
@@ -110,7 +115,7 @@ enum Act {
 struct Settings;
 
 /// Settings whose flag has the standard term as its name. The setting's own name is an alias.
-const FLAG_NAMES: [(&str, &str); 4] =
+pub(super) const FLAG_NAMES: [(&str, &str); 4] =
     [("stay", "residency"), ("abroad", "out-of-area"), ("seal", "encrypt"), ("travel", "rehoming")];
 
 impl Table for Settings {
@@ -160,19 +165,33 @@ pub async fn run(args: NamespaceArgs) -> anyhow::Result<()> {
             output::print(&format!("Created namespace {name} with id {id}.{note}\n"))?;
             if stays { stay::wait(&client, wait, &name, true).await } else { Ok(()) }
         }
-        Act::Set { name, framework, settings: Flags { given: settings, .. }, password, no_password, consent, wait } => {
+        Act::Set {
+            name,
+            framework,
+            settings: Flags { given: settings, .. },
+            password,
+            no_password,
+            plan,
+            consent,
+            wait,
+        } => {
             let settings = framework.complete(settings);
-            let password_hash = if no_password { Some(String::new()) } else { password.hash()? };
+            let sets_password = (no_password || password.is_wanted()).then_some(!no_password);
             anyhow::ensure!(
-                !settings.is_empty() || password_hash.is_some(),
+                !settings.is_empty() || sets_password.is_some(),
                 "nothing to change: pass at least one setting; `sojourn namespace set --help` lists them"
             );
-            let stays = stay::wanted(&settings);
-            if let Some(stays) = stays
-                && let Some(text) = foreseen(&client, &name, stays, &settings).await?
-            {
-                consent.ask(&text)?;
+            let (preview, refusal) = preview_namespace(&client, &name, &settings, sets_password).await?;
+            if plan.dry_run {
+                return refusal
+                    .map_or_else(|| plan.print(&preview, Plan::page), |refusal| Err(anyhow::anyhow!(refusal)));
             }
+            let consequences = preview.consequences();
+            if !consequences.is_empty() {
+                consent.ask(&consequences)?;
+            }
+            let password_hash = if no_password { Some(String::new()) } else { password.hash()? };
+            let stays = stay::wanted(&settings);
             let body = Change { settings, password_hash };
             let changed = client.call(operations::change_namespace(&name, &body)).await?;
             output::print(&details(&changed))?;
@@ -239,24 +258,6 @@ impl Overview {
         };
         format!("{}\nSessions with a known user: {counted}\n", details(&self.namespace))
     }
-}
-
-/// What a change of `stay` means; `None` if it is none.
-async fn foreseen(
-    client: &Client,
-    name: &str,
-    stays: bool,
-    given: &BTreeMap<String, String>,
-) -> anyhow::Result<Option<String>> {
-    let Namespace { settings, .. } = client.call(operations::get_namespace(name)).await?;
-    // A node of an earlier build does not know the setting, and says so.
-    if stay::wanted(&settings).is_none_or(|now| now == stays) {
-        return Ok(None);
-    }
-    Ok(match stays {
-        true => stay::tightening(name, &client.call(operations::get_areas()).await?),
-        false => Some(stay::loosening(name, given.get("ack").or(settings.get("ack")))),
-    })
 }
 
 /// What it means to drop a namespace.

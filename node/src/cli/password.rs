@@ -19,6 +19,11 @@ pub struct PasswordArgs {
 }
 
 impl PasswordArgs {
+    /// Whether a password is to be set.
+    pub fn is_wanted(self) -> bool {
+        self.password
+    }
+
     /// The hash of the new password, if one is to be set.
     ///
     /// # Errors

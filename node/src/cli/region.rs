@@ -1,13 +1,13 @@
 //! `sojourn region`: the regions of the world, and the choice of a home region for clients.
 
-mod areas;
+pub(super) mod areas;
 mod conflicts;
 mod drain;
 mod failover;
 mod history;
 mod keep_serving;
 mod lifecycle;
-mod policy;
+pub(super) mod policy;
 mod status;
 
 use super::{

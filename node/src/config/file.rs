@@ -129,7 +129,7 @@ fn reason(file: &str, error: &io::Error) -> String {
 }
 
 /// What is wrong with a file that is not in TOML, line by line.
-fn syntax_faults(file: &str, text: &str, errors: &[toml::de::Error]) -> Faults {
+pub(crate) fn syntax_faults(file: &str, text: &str, errors: &[toml::de::Error]) -> Faults {
     let mut found = BTreeMap::new();
     for error in errors.iter().take(FAULTS_MAX) {
         let span = error.span().unwrap_or_default();

@@ -4,7 +4,7 @@
 ///
 /// # Errors
 /// What is wrong with the file, and what to do about it.
-pub(super) fn decode(bytes: &[u8]) -> Result<String, String> {
+pub(crate) fn decode(bytes: &[u8]) -> Result<String, String> {
     let text = match bytes {
         [0xFF, 0xFE, text @ ..] => utf16(text, u16::from_le_bytes)?,
         [0xFE, 0xFF, text @ ..] => utf16(text, u16::from_be_bytes)?,
@@ -31,7 +31,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
 }
 
 /// The number of the line in which a byte is.
-pub(super) fn line_at(text: &[u8], at: usize) -> usize {
+pub(crate) fn line_at(text: &[u8], at: usize) -> usize {
     text.iter().take(at).filter(|byte| **byte == b'\n').count() + 1
 }
 

@@ -35,8 +35,17 @@ pub fn judge(seen: &Seen, _: &Thresholds) -> Option<Vec<Finding>> {
 }
 
 fn of_namespace(namespace: &Namespace, others: usize, asked: &SeenRegion) -> Vec<Finding> {
-    let (name, policy) = (&namespace.namespace, namespaces::policy(namespace));
-    let Policy { idle_timeout_ms, idle_timeout_ms_max, size_warn_bytes, size_bytes_max, .. } = policy;
+    let name = &namespace.namespace;
+    let found = contradictions(&namespaces::policy(namespace), others).map(|(problem, flag)| {
+        let remedy = remedy::sojourn(&format!("namespace set {name} {flag}"), asked);
+        kinds::CONTRADICTION.warning(&format!("namespace {name}"), format!("Namespace {name}: {problem}."), remedy)
+    });
+    found.collect()
+}
+
+/// What is wrong with a policy in a cluster with so many other regions, each with the flag that fixes it.
+pub fn contradictions(policy: &Policy, others: usize) -> impl Iterator<Item = (&'static str, String)> + use<> {
+    let Policy { idle_timeout_ms, idle_timeout_ms_max, size_warn_bytes, size_bytes_max, .. } = *policy;
     let reads_json = !policy.user_path.is_empty() || !policy.label_paths.is_empty();
     let rules = [
         (
@@ -60,12 +69,7 @@ fn of_namespace(namespace: &Namespace, others: usize, asked: &SeenRegion) -> Vec
             format!("--ack {}", if others == 0 { "local" } else { "geo" }),
         ),
     ];
-    let broken = rules.into_iter().filter(|(is_broken, ..)| *is_broken);
-    let found = broken.map(|(_, problem, flag)| {
-        let remedy = remedy::sojourn(&format!("namespace set {name} {flag}"), asked);
-        kinds::CONTRADICTION.warning(&format!("namespace {name}"), format!("Namespace {name}: {problem}."), remedy)
-    });
-    found.collect()
+    rules.into_iter().filter_map(|(is_broken, problem, flag)| is_broken.then_some((problem, flag)))
 }
 
 #[cfg(test)]

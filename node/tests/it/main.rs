@@ -46,6 +46,7 @@ mod restarts;
 mod scripts;
 mod sealing;
 mod secret;
+mod settings;
 mod short_outage;
 mod tls;
 mod traces;

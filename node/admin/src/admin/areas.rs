@@ -19,14 +19,23 @@ pub async fn show(node: Node) -> Json<Areas> {
     Json(node.world().map_or_else(alone, |state| Areas::of(&state)))
 }
 
-pub async fn set(node: Node, Body(SetAreas { areas, leave_area }): Body<SetAreas>) -> Answer<Done> {
-    tracing::info!(target: "audit", ?areas, leave_area, "setting residency areas");
+pub async fn set(node: Node, Body(wanted): Body<SetAreas>) -> Answer<Done> {
+    tracing::info!(target: "audit", areas = ?wanted.areas, leave_area = wanted.leave_area, "setting residency areas");
     let (control, state) = world(&node)?;
-    let areas = by_region(&state, &areas)?;
+    propose(control, &state, command(&node, &state, wanted).await?).await
+}
+
+/// The command that sets these areas.
+pub(super) async fn command(
+    node: &Node,
+    state: &ControlState,
+    SetAreas { areas, leave_area }: SetAreas,
+) -> Result<ControlCommand, HttpError> {
+    let areas = by_region(state, &areas)?;
     if areas.is_empty() && state.is_confined() {
         let error = format!(
             "cannot clear the areas: these namespaces use data residency: {}",
-            Areas::of(&state).staying.join(", ")
+            Areas::of(state).staying.join(", ")
         );
         return Err(HttpError::new(
             StatusCode::CONFLICT,
@@ -34,9 +43,9 @@ pub async fn set(node: Node, Body(SetAreas { areas, leave_area }): Body<SetAreas
             "disable residency first: sojourn namespace set NAME --stay anywhere",
         ));
     }
-    check_formats(&node).await?;
+    check_formats(node).await?;
     let key = (u128::from(node.backend.random_u64()) << 64 | u128::from(node.backend.random_u64())).max(1);
-    propose(control, &state, ControlCommand::SetAreas { areas, key, leaves_area: leave_area }).await
+    Ok(ControlCommand::SetAreas { areas, key, leaves_area: leave_area })
 }
 
 pub async fn whereabouts(node: Node, Path(name): Path<String>) -> Answer<Whereabouts> {

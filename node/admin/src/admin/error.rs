@@ -43,6 +43,12 @@ impl HttpError {
         Self { status, problem: Problem { error: error.to_owned(), mend: mend.to_owned() } }
     }
 
+    /// The error and its fix in one line.
+    pub fn text(&self) -> String {
+        let Problem { error, mend } = &self.problem;
+        if mend.is_empty() { error.clone() } else { format!("{error}; {mend}") }
+    }
+
     /// The same with these sentences after its advice, each in a line of its own.
     #[must_use]
     pub fn with_notes(mut self, notes: &[String]) -> Self {

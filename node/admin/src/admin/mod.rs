@@ -20,6 +20,7 @@ mod region_lifecycle;
 mod scan;
 mod session_move;
 mod sessions;
+mod settings;
 mod slots;
 mod slow;
 mod stats;

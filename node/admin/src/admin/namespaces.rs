@@ -8,7 +8,7 @@ use sojourn_core::{
     ids::NEVER,
     policy::{self, DEFAULT_NAMESPACE_NAME, Policy},
     query::Filter,
-    region::{RegionCommand, RegionOutcome},
+    region::{RegionCommand, RegionOutcome, RegionState},
 };
 use sojourn_gateway::notation::{self, numbered_name};
 use std::{collections::BTreeMap, time::Duration};
@@ -27,9 +27,7 @@ pub async fn create(node: Node, Body(body): Body<Create>) -> Answer<Created> {
     let Create { namespace: name, settings, password_hash } = body;
     tracing::info!(target: "audit", namespace = name, "creating namespace");
     node.admin.operator.until_cluster_defaults().await?;
-    let consistency = node.namespace(DEFAULT_NAMESPACE_NAME)?.policy.consistency;
-    let travel = node.world().map_or(node.backend.region().defaults.rehoming, |world| world.rehomes_by_default);
-    let policy = changed(Policy { consistency, travel, ..Policy::default() }, &settings, password_hash)?;
+    let policy = changed(initial_policy(&node)?, &settings, password_hash)?;
     free_database(&node, &name, &policy).await?;
     match agree(&node, RegionCommand::CreateNamespace { name, policy }).await? {
         RegionOutcome::Namespace(id) => Ok(Json(Created { id: id.0 })),
@@ -52,18 +50,34 @@ pub async fn set(node: Node, Path(name): Path<String>, Body(body): Body<Change>)
     Ok(Json(Namespace::from(&policy::Namespace { policy, ..old })))
 }
 
-/// Drops the namespace that has the database which `name` is to get, if nothing but a `SELECT` has made it and it has no sessions.
+/// The settings that a new namespace starts with.
+pub(super) fn initial_policy(node: &Node) -> Result<Policy, HttpError> {
+    let consistency = node.namespace(DEFAULT_NAMESPACE_NAME)?.policy.consistency;
+    let travel = node.world().map_or(node.backend.region().defaults.rehoming, |world| world.rehomes_by_default);
+    Ok(Policy { consistency, travel, ..Policy::default() })
+}
+
 async fn free_database(node: &Node, name: &str, policy: &Policy) -> Result<(), HttpError> {
-    let Some(unnamed) = policy.database.map(numbered_name).filter(|unnamed| unnamed != name) else { return Ok(()) };
-    let Some(owner) = node.namespace(&unnamed).ok().filter(|owner| owner.policy.database == policy.database) else {
-        return Ok(());
-    };
+    let Some(name) = to_drop_for_database(node, &node.backend.region(), name, policy).await? else { return Ok(()) };
+    agree(node, RegionCommand::DropNamespace { name }).await.map(drop)
+}
+
+/// The namespace that has the database which `name` is to get, if nothing but a `SELECT` has made it and it has no sessions.
+pub(super) async fn to_drop_for_database(
+    node: &Node,
+    region: &RegionState,
+    name: &str,
+    policy: &Policy,
+) -> Result<Option<String>, HttpError> {
+    let Some(unnamed) = policy.database.map(numbered_name).filter(|unnamed| unnamed != name) else { return Ok(None) };
+    let has_it = |owner: &&policy::Namespace| owner.name == unnamed && owner.policy.database == policy.database;
+    let Some(owner) = region.namespaces.values().find(has_it) else { return Ok(None) };
     if node.backend.count_sessions(owner.id, Filter::default()).await?.sessions > 0 {
         let error = format!("that database number is in use: the namespace {unnamed} has it and contains sessions");
         let mend = format!("use {unnamed}, or release the number: sojourn namespace set {unnamed} --db none");
         return Err(HttpError::new(StatusCode::CONFLICT, &error, &mend));
     }
-    agree(node, RegionCommand::DropNamespace { name: unnamed }).await.map(drop)
+    Ok(Some(unnamed))
 }
 
 pub async fn forget(node: Node, Path(name): Path<String>) -> Answer<Done> {
@@ -86,7 +100,7 @@ pub async fn forget(node: Node, Path(name): Path<String>) -> Answer<Done> {
 /// How long a client waits until the sessions of a namespace that was dropped are destroyed.
 const CLEAR_PATIENCE: Duration = Duration::from_secs(10);
 
-fn changed(
+pub(super) fn changed(
     mut policy: Policy,
     settings: &BTreeMap<String, String>,
     password_hash: Option<String>,

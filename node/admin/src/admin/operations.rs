@@ -256,6 +256,9 @@ declare! {
         /// Report where a namespace is stored.
         get_residency_report(path: namespace) -> Whereabouts | 404
             = GET "/v1/namespaces/{name}/where", VIEWER, UNAUDITED, areas::whereabouts;
+        /// Preview changes of namespaces and areas. Reports what the cluster would reject, and counts the affected sessions for up to 10 s.
+        plan_settings(body: PlanSettings) -> SettingsPlan
+            = POST "/v1/settings/plan", VIEWER, UNAUDITED, settings::plan;
         /// Show which nodes have which encryption keys.
         list_keys() -> SealingKeys
             = GET "/v1/keys", VIEWER, UNAUDITED, keys::show;
@@ -275,6 +278,9 @@ declare! {
         /// Remove a user. An unknown user gives 409.
         remove_user(path: user) -> Done | 409
             = DELETE "/v1/users/{name}", ADMIN, writes("user.drop"), users::forget;
+        /// Get the password hashes of namespaces and users.
+        get_password_hashes() -> PasswordHashes
+            = GET "/v1/settings/password-hashes", ADMIN, reads("settings.password_hashes"), settings::password_hashes;
         /// Read this node's audit log.
         list_audit_log(query: AuditQuery) -> AuditPage | 400
             = GET "/v1/audit", OPERATOR, UNAUDITED, audit::show;

@@ -23,6 +23,7 @@ mod region_drain;
 mod region_lifecycle;
 mod region_status;
 mod session;
+mod settings;
 mod slots;
 mod slow;
 pub mod stats;
@@ -62,6 +63,7 @@ pub use session::{
     RevokeUser, RevokedUser, Session, SetTtl, Which,
 };
 pub(crate) use session::{life_name, version_name};
+pub use settings::{PasswordHashes, PlanSettings, SessionEffect, SettingsPlan, SettingsStep, StepForecast};
 pub use slots::{AddShards, MoveSlots, ShardSlots, SlotMove, SlotsPlan, SlotsWanted, SpreadSlots, StopSlots};
 pub use slow::SlowOperations;
 pub use trace::{SessionTrace, TraceSession, TracedRegion, TracedReplica};

@@ -65,10 +65,7 @@ impl Metadata {
                 (policy.consistency, policy.travel) = (default.policy.consistency, default.policy.travel);
             }
         }
-        check_moving(&command)?;
-        let wish = self.control_command(&command);
-        check_stay(&command, wish.is_some(), self.host.written().now())?;
-        let (outcome, patience) = match wish {
+        let (outcome, patience) = match self.check(&command)? {
             Some(wish) => (self.have_agreed(wish).await?, HEAR_WORLD_TIMEOUT),
             None => (self.change(command.clone()).await?, HEAR_TIMEOUT),
         };
@@ -78,6 +75,17 @@ impl Metadata {
             self.wait_applied(&command, patience).await;
         }
         Ok(outcome)
+    }
+
+    /// Checks an operator's change before it is proposed. Returns the command for the control group, if that decides on it.
+    ///
+    /// # Errors
+    /// The data format, a migration or the lack of other regions rules it out.
+    pub fn check(&self, command: &RegionCommand) -> Result<Option<ControlCommand>, Unavailable> {
+        check_moving(command)?;
+        let wish = self.control_command(command);
+        check_stay(command, wish.is_some(), self.host.written().now())?;
+        Ok(wish)
     }
 
     /// Waits for the cluster's bootstrap. Settings that were derived before it would replace its defaults with older ones.

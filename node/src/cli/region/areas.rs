@@ -87,7 +87,7 @@ fn is_named(status: &Regions, wanted: &SetAreas) -> bool {
 }
 
 /// What the change means while sessions stay.
-fn foreseen(now: &Areas, wanted: &SetAreas) -> String {
+pub fn foreseen(now: &Areas, wanted: &SetAreas) -> String {
     let staying = now.staying.join(", ");
     let mut text = format!(
         "Each region will replicate the sessions of {staying} whose home region is in its area, and erase the \

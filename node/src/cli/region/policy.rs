@@ -2,8 +2,8 @@
 
 use crate::cli::{
     client::Client,
-    consent::{ConsentArgs, or_why_not},
-    output,
+    consent::{ConsentArgs, PlanArgs, or_why_not},
+    output, settings,
 };
 use anyhow::ensure;
 use clap::{Args, builder::BoolishValueParser};
@@ -33,6 +33,8 @@ pub struct PolicyArgs {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
     keep_serving: Option<bool>,
     #[command(flatten)]
+    plan: PlanArgs,
+    #[command(flatten)]
     consent: ConsentArgs,
 }
 
@@ -45,20 +47,23 @@ fn lease_ms(text: &str) -> Result<u64, String> {
 /// # Errors
 /// What went wrong, and what to do about it.
 pub async fn run(client: &Client, args: PolicyArgs) -> anyhow::Result<()> {
-    let PolicyArgs { failover, failback, lease, tombstones, keep_serving, consent } = args;
+    let PolicyArgs { failover, failback, lease, tombstones, keep_serving, plan, consent } = args;
     ensure!(
         failover.is_some() || failback.is_some() || lease.is_some() || tombstones.is_some() || keep_serving.is_some(),
         "nothing to change\n  pass --failover or --failback with automatic or operator, --lease DURATION, --keep-serving BOOL, or --tombstones COUNT"
     );
     let policy = LossPolicy { failover, failback, lease_ms: lease, tombstones_max: tombstones, keep_serving };
     let now = client.call(operations::get_regions()).await;
+    if plan.dry_run {
+        return plan.print(&settings::preview_policy(&now?, &policy)?, settings::Plan::page);
+    }
     consent.ask(&or_why_not(now.map(|now| foreseen(&now, &policy)))?)?;
     client.call(operations::set_failover_policy(&policy)).await?;
     output::print("Policy changed; `sojourn region status` shows it\n")
 }
 
 /// What the change means, in sentences.
-fn foreseen(
+pub fn foreseen(
     now: &Regions,
     LossPolicy { failover, failback, lease_ms, tombstones_max, keep_serving }: &LossPolicy,
 ) -> String {
