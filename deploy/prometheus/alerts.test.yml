@@ -34,6 +34,27 @@ tests:
         exp_samples:
           - { labels: '{alertname="SojournRegionDown", node_region="na"}', value: 1 }
 
+  - name: a lost zone is one alert, and a lost witness is no lost region
+    interval: 15s
+    input_series:
+      - { series: 'up{job="sojourn", node_region="na", instance="a"}', values: "1x60" }
+      - { series: 'up{job="sojourn", node_region="na", instance="b"}', values: "1x60" }
+      - { series: 'up{job="sojourn", node_region="na", instance="c"}', values: "1x19 0x40" }
+      - { series: 'sojourn_finding{node_region="na", instance="a", kind="zone_down", severity="warning", about="zone c of na"}', values: "_x20 1x40" }
+      - { series: 'up{job="sojourn", node_region="tie", instance="w"}', values: "1x29 0x30" }
+      - { series: 'sojourn_witness_voting{node_region="tie", instance="w"}', values: "0x29 stale" }
+    promql_expr_test:
+      - eval_time: 7m
+        expr: count by (alertname, node_region) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="SojournZoneDown", node_region="na"}', value: 1 }
+          - { labels: '{alertname="SojournWitnessNotVoting", node_region="tie"}', value: 1 }
+      - eval_time: 12m
+        expr: count by (alertname, node_region) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="SojournZoneDown", node_region="na"}', value: 1 }
+          - { labels: '{alertname="SojournNodeDown", node_region="tie"}', value: 1 }
+
   - name: requests go on failing, and Prometheus asks seldom
     interval: 70s
     input_series:

@@ -7,7 +7,7 @@ groups:
   - name: sojourn-targets
     rules:
       - alert: SojournNodeDown
-        expr: up{job="sojourn"} == 0 unless on (node_region) sojourn_finding{kind="node_down"}
+        expr: up{job="sojourn"} == 0 unless on (node_region) sojourn_finding{kind=~"node_down|zone_down"}
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -16,20 +16,31 @@ groups:
       - alert: SojournRegionDown
         expr: |
           # A pod without an address is no target, so it is not in `up`.
-          sum by (node_region) (up{job="sojourn"}) <= 0.5 * count by (node_region) (up{job="sojourn"})
-            or count by (node_region) (last_over_time(up{job="sojourn"}[6h])) unless count by (node_region) (up{job="sojourn"})
+          (
+            sum by (node_region) (up{job="sojourn"}) <= 0.5 * count by (node_region) (up{job="sojourn"})
+              or count by (node_region) (last_over_time(up{job="sojourn"}[6h])) unless count by (node_region) (up{job="sojourn"})
+          )
+            # A witness serves no sessions.
+            unless on (node_region) last_over_time(sojourn_witness_voting[7d])
         for: 30s
         labels: { severity: critical }
         annotations:
           summary: "at least half of the nodes in {{ $labels.node_region }} are unreachable"
           runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/nodes.md
       - alert: SojournNotReady
-        expr: sojourn_ready == 0 unless on (node_region) sojourn_finding{kind=~"node_down|node_starting"}
+        expr: sojourn_ready == 0 unless on (node_region) sojourn_finding{kind=~"node_down|zone_down|node_starting"}
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is not ready to serve sessions; its /readyz shows why"
           runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/nodes.md
+      - alert: SojournWitnessNotVoting
+        expr: sojourn_witness_voting == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "the witness {{ $labels.node_region }} is not voting; its /readyz shows why"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/regions.md
       - alert: SojournDiskFillsUp
         expr: |
           # Needs an hour of history, because a node preallocates disk space when it starts.
@@ -70,6 +81,12 @@ groups:
         for: 1m
         annotations:
           summary: "{{ $labels.about }} is unreachable"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/nodes.md
+      - alert: SojournZoneDown
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="zone_down"})
+        for: 1m
+        annotations:
+          summary: "all nodes in {{ $labels.about }} are unreachable"
           runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/nodes.md
       - alert: SojournNotReady
         expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="node_starting"})

@@ -379,7 +379,9 @@ impl Running {
             judge: health::findings,
         };
         match control.clone() {
-            Some(control) if config.other_regions.is_witness => endpoint.open_witness(control),
+            Some(control) if config.other_regions.is_witness => {
+                endpoint.open_witness(config.region.1.clone(), control, metrics, gatekeeper.clone())
+            }
             control => endpoint.open(managed, control, metrics, guide.clone(), audit.clone(), http_options),
         }
         let api = Arc::new(Api::new(sessions.clone(), guide));

@@ -15,6 +15,7 @@ mod witness;
 pub use admin::operations;
 pub use operation::{Call, EncodedCall, Html, Operation, PlainText, WebSocket};
 pub use status::snapshot::{Backup, Judge, Seen, SeenNode, SeenRegion};
+pub use witness::IS_WITNESS;
 
 use admin::HttpError;
 use axum::{

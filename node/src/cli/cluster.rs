@@ -4,6 +4,7 @@ mod add_shards;
 mod drain;
 mod ok_to_stop;
 mod remains;
+mod witness;
 
 use super::{
     client::{Client, NodeArgs},
@@ -124,7 +125,10 @@ pub async fn run(args: ClusterArgs) -> anyhow::Result<()> {
         Act::AddShards(args) => add_shards::run(&client, args).await,
         Act::Advice(shown) => rebalance::advise(&client, shown).await,
         Act::RestartPlan(shown) => upgrade::plan(&client, shown).await,
-        Act::OkToStop(args) => ok_to_stop::run(&client, args).await,
+        Act::OkToStop(args) => match ok_to_stop::run(&client, args).await {
+            Err(error) if witness::was_asked(&error) => witness::ok_to_stop(&client, args).await,
+            done => done,
+        },
         Act::Upgrade(args) => upgrade::run(&client, args).await,
         Act::RemoveNode(args) => drain::remove(&client, args).await,
         Act::TransferLeader { group, to } => {

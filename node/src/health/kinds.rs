@@ -25,6 +25,7 @@ kinds! {
     NO_SYSTEM_LEADER: "no_system_leader", "leaders", "SojournShardWithoutLeader", "15s", "the @ has no leader";
     LEADS: "leads", "leaders", "SojournLeadsUnbalanced", "1h", "leadership is unbalanced (@)";
     NODE_DOWN: "node_down", "nodes", "SojournNodeDown", "1m", "@ is unreachable";
+    ZONE_DOWN: "zone_down", "nodes", "SojournZoneDown", "1m", "all nodes in @ are unreachable";
     NODE_STARTING: "node_starting", "nodes", "SojournNotReady", "1m", "@ is running but not ready to serve sessions";
     REPLICA_MISSING: "replica_missing", "replicas", "SojournReplicaMissing", "15m", "under-replicated: one of the @ is missing";
     REPLICA_BEHIND: "replica_behind", "replicas", "SojournReplicaBehind", "5m", "@ is lagging behind its Raft leader";

@@ -1,8 +1,12 @@
 //! Nodes that are down or not ready, and those that must not be lost until they are back.
 
 use super::{controllers, kinds, links, remedy, thresholds::Thresholds};
-use sojourn_admin::{Seen, SeenRegion, api::Member};
+use sojourn_admin::{
+    Seen, SeenRegion,
+    api::{Member, Status},
+};
 use sojourn_gateway::health::Finding;
+use std::collections::BTreeMap;
 
 pub fn judge(seen: &Seen, _: &Thresholds) -> Option<Vec<Finding>> {
     let lone = seen.nodes.iter().filter(|node| node.region.is_none());
@@ -24,8 +28,32 @@ fn of_region(seen: &Seen, region: &SeenRegion) -> Vec<Finding> {
         let needed: Vec<&str> = needed.into_iter().collect();
         format!(" Until it recovers, quorum depends on {}.", needed.join(" and "))
     };
-    let unwell = region.status.members.iter().filter(|member| member.state != "ready");
-    unwell.map(|member| of_member(seen, region, member, &until_then)).collect()
+    let lost = lost_zones(&region.status);
+    let is_in_lost_zone = |member: &Member| member.zone.as_deref().is_some_and(|zone| lost.contains_key(zone));
+    let unwell = region.status.members.iter().filter(|member| member.state != "ready" && !is_in_lost_zone(member));
+    let zones = lost.iter().map(|(zone, members)| of_zone(seen, region, zone, members, &until_then));
+    zones.chain(unwell.map(|member| of_member(seen, region, member, &until_then))).collect()
+}
+
+/// The zones whose nodes are all down. With a single node, nothing suggests that the zone is the cause.
+fn lost_zones(status: &Status) -> BTreeMap<&str, Vec<&Member>> {
+    let mut zones = BTreeMap::<_, Vec<_>>::new();
+    for member in &status.members {
+        if let Some(zone) = &member.zone {
+            zones.entry(zone.as_str()).or_default().push(member);
+        }
+    }
+    zones.retain(|_, members| members.len() > 1 && members.iter().all(|member| member.state == "down"));
+    zones
+}
+
+fn of_zone(seen: &Seen, region: &SeenRegion, zone: &str, members: &[&Member], until_then: &str) -> Finding {
+    let (name, nodes) = (region.name(), Vec::from_iter(members.iter().map(|member| member.node.as_str())).join(", "));
+    let problem = format!(
+        "Zone {zone} of {name} is unreachable ({nodes}). Do not remove its nodes: they catch up when it is back.{until_then}"
+    );
+    let starts = Vec::from_iter(members.iter().map(|member| remedy::start(member, seen)));
+    kinds::ZONE_DOWN.warning(&format!("zone {zone} of {name}"), problem, starts.join("; "))
 }
 
 fn of_member(seen: &Seen, region: &SeenRegion, member: &Member, until_then: &str) -> Finding {
@@ -60,6 +88,21 @@ mod tests {
         healthy::stop(&mut seen, "na-2");
         let found = judge(&seen, &Thresholds::usual()).expect("known");
         assert_eq!(found[1].problem, "na-2 is unreachable.", "the majority is lost already");
+    }
+
+    #[test]
+    fn a_lost_zone_is_one_finding() {
+        let mut seen = healthy::world();
+        let members = seen.regions[0].status.members.iter_mut();
+        members.zip(["a", "b", "b"]).for_each(|(member, zone)| member.zone = Some(zone.to_owned()));
+        let mut after = |node| {
+            healthy::stop(&mut seen, node);
+            let found = judge(&seen, &Thresholds::usual()).expect("known");
+            Vec::from_iter(found.into_iter().map(|finding| format!("{}: {}", finding.kind, finding.about)))
+        };
+        assert_eq!(after("na-1"), ["node_down: na-1"]);
+        assert_eq!(after("na-2"), ["zone_down: zone b of na"]);
+        assert_eq!(after("na-0"), ["zone_down: zone b of na", "node_down: na-0"]);
     }
 
     #[test]

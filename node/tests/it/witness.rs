@@ -20,6 +20,9 @@ fn a_witness_makes_failover_automatic_and_holds_no_session() -> anyhow::Result<(
     cluster.done(&["region", "policy", "--lease", "5s"]);
     cluster.done(&["region", "add", "tie", &peers, "--id", "2", "--witness", "--wait"]);
     assert!(cluster.done(&["region", "status"]).out.contains("tie: witness"));
+    let ok_to_stop = |cluster: &Cluster| cluster.run(&["cluster", "ok-to-stop", "--node", &http.to_string()]);
+    let is_voting = || http_get(http, "/metrics").is_ok_and(|(_, text)| text.contains("\nsojourn_witness_voting 1\n"));
+    until("it votes and can be spared", || is_voting() && ok_to_stop(&cluster).out.contains("tie can be stopped"));
     cluster.run(&["region", "add", "asia", &peers, "--id", "3"]).reports(1, &["region retire tie"]);
     assert!(cluster.regions()[2].first().connect().is_err());
 
@@ -33,6 +36,7 @@ fn a_witness_makes_failover_automatic_and_holds_no_session() -> anyhow::Result<(
     assert_eq!(cluster.served_at(na(0), "EXISTS private-kept private-ended"), ":1");
     assert_eq!(cluster.served_at(na(0), "DEL private-kept"), ":1");
     assert_eq!(cluster.get("/v1/regions")["witness"]["behind"][0], "eu");
+    until("it is needed", || ok_to_stop(&cluster).err.contains("the control group would lose quorum"));
     cluster.run(&["region", "retire", "tie"]).reports(1, &["a region is down"]);
     cluster.regions_mut()[2].kill(0)?;
     until("the way out is named", || {

@@ -115,7 +115,7 @@ impl From<TooManyConnections> for HttpError {
 
 /// Whether a `Host` header names this machine. If a web page's own name was pointed to this machine, the browser
 /// sends that name.
-fn is_local(host: &str) -> bool {
+pub fn is_local(host: &str) -> bool {
     let name = host.rsplit_once(':').filter(|(_, port)| port.bytes().all(|byte| byte.is_ascii_digit()));
     let name = name.map_or(host, |(name, _)| name).trim_start_matches('[').trim_end_matches(']');
     name.eq_ignore_ascii_case("localhost") || name.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback())

@@ -32,7 +32,7 @@ mod user_name;
 mod users;
 
 pub(super) use error::{Body, HttpError, unknown_path};
-pub(super) use guard::caller;
+pub(super) use guard::{caller, is_local};
 pub(super) use login::BrowserLogins;
 
 use super::Node;

@@ -56,6 +56,8 @@ pub struct Picture {
 pub struct NodeLine {
     /// `ready`, `starting` or `down`.
     pub state: String,
+    /// Its zone, if it has one.
+    pub zone: Option<String>,
     /// Whether leaders and replicas are being moved away from it.
     pub draining: bool,
     /// How many shards it leads.
@@ -209,6 +211,7 @@ impl Picture {
                 // Nobody needs the tenths by which clocks always differ, and viewers would be told each time.
                 clock_ahead_ms: member.clock_ahead_ms.map(|ms| ms / 100 * 100),
                 is_full: member.log.map(|log| log.space_refused),
+                zone: member.zone,
                 version: member.version,
                 up_minutes: member.up_ms.map(|ms| ms / 60_000),
                 http: member.addresses.http,

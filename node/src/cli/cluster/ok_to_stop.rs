@@ -28,11 +28,11 @@ const GOING_SECONDS: u64 = 5;
 /// How long the node shows an intent, so that it outlasts neither an interrupted command nor a stop that does not follow.
 const INTENT_TTL: Duration = Duration::from_secs(30);
 
-#[derive(Debug, Args)]
+#[derive(Clone, Copy, Debug, Args)]
 pub struct OkToStopArgs {
     /// Wait until the node can be stopped, and reserve that for 30 s, so that no other node is told so at the same time
     #[arg(long)]
-    wait: bool,
+    pub wait: bool,
     /// Then wait this much longer, such as 5s, so that load balancers stop sending clients
     #[arg(long, value_name = "TIME", value_parser = duration, requires = "wait")]
     then: Option<u64>,
@@ -141,7 +141,7 @@ fn need_of_world(status: &Status, world: &Regions, now: Option<u64>) -> Option<S
     need_of_control_group(&world.control.as_ref()?.voters, (&world.here, id), now)
 }
 
-fn need_of_control_group(voters: &[Voter], (here, id): (&str, u64), now: Option<u64>) -> Option<String> {
+pub fn need_of_control_group(voters: &[Voter], (here, id): (&str, u64), now: Option<u64>) -> Option<String> {
     let is_this = |voter: &Voter| voter.region == here && voter.node == id;
     voters.iter().find(|voter| is_this(voter))?;
     let missing: Vec<String> =

@@ -28,6 +28,7 @@ const uptime = ({ up_minutes }) => (up_minutes === 0 ? "< 1 min" : span(up_minut
 const nodesTable = new Table("Nodes", [
   ["Node", ({ key, http, isLocal }) => (isLocal ? key : h("a", { href: `//${http}/dashboard`, title: `Open the dashboard of ${key}` }, key))],
   ["State", ({ level, label }) => h("span", { class: level }, label)],
+  ["Zone", ({ zone }) => zone],
   ["Requests/s", ({ load }) => rate(load?.per_s), true],
   ["p99", ({ load }) => latency(load?.p99_ms), true],
   ["CPU", ({ busy_percent }) => percent(busy_percent), true],

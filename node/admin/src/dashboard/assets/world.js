@@ -118,6 +118,18 @@ function nodesOf({ region, phase }, { remote_nodes = {}, elsewhere }) {
   });
 }
 
+/**
+ * The witness serves no sessions, so it gets a sentence instead of a row among the regions.
+ * @param {{ witness?: { region: string }, control?: { voters: { region: string, silent: boolean }[] } }} world
+ * @returns {object | null}
+ */
+function witnessLine({ witness, control }) {
+  if (!witness) return null;
+  const isVoting = control?.voters.some(({ region, silent }) => region === witness.region && !silent);
+  const [level, label] = !control ? ["unknown", "unknown"] : isVoting ? ["ok", "voting"] : ["warning", "not voting"];
+  return h("p", { key: "witness" }, `Witness ${witness.region}: `, h("span", { class: level }, label));
+}
+
 export function world(picture, redraw) {
   [regions.redraw, remoteNodes.redraw] = [redraw, redraw];
   const rows = (picture.world?.regions ?? []).map((region) => ({ key: region.region, ...region, ...regionStatus(region, picture) }));
@@ -127,6 +139,7 @@ export function world(picture, redraw) {
   return [
     h("h2", { id: "world-title" }, "Regions"),
     regions.view(rows.sort(worstFirst).map((row) => ({ key: row.key, row, picture }))),
+    witnessLine(picture.world),
     nodes.length > 0 && h("div", { key: "nodes" }, remoteNodes.view(nodes)),
     picture.world.conflicts > 0 && h("p", { class: "soft" },
       `The conflict log has ${many(picture.world.conflicts, "entry", "entries")} for sessions written in two regions independently. See both values with `,
