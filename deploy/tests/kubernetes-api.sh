@@ -12,24 +12,7 @@ prepare_pods
 cd "$work"
 
 echo "starts Kubernetes"
-openssl genrsa -out accounts.key 2048 2>/dev/null
-token=$(openssl rand -hex 16)
-echo "$token,admin,admin,system:masters" >tokens.csv
-etcd --data-dir etcd --listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379 >etcd.log 2>&1 &
-kube-apiserver --etcd-servers http://127.0.0.1:2379 --cert-dir certs --token-auth-file tokens.csv --bind-address 127.0.0.1 \
-    --advertise-address 10.77.0.1 --endpoint-reconciler-type none --service-cluster-ip-range 10.96.0.0/24 \
-    --service-account-key-file accounts.key --service-account-signing-key-file accounts.key --service-account-issuer test \
-    >apiserver.log 2>&1 &
-export KUBECONFIG=$work/config HOME=$work
-{
-    kubectl config set-cluster test --server https://127.0.0.1:6443 --insecure-skip-tls-verify
-    kubectl config set-credentials admin --token "$token"
-    kubectl config set-context test --cluster test --user admin --namespace sojourn
-    kubectl config use-context test
-} >configured
-eventually 120 kubectl get --raw /readyz
-# Nothing sends the heartbeats of machines here.
-kube-controller-manager --controllers '*,-node-lifecycle-controller' --kubeconfig config --leader-elect=false --secure-port 0 >controllers.log 2>&1 &
+start_kubernetes
 kubectl apply --filename - >applied <<YAML
 apiVersion: storage.k8s.io/v1
 kind: StorageClass

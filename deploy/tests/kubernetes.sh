@@ -5,7 +5,7 @@
 . "$(dirname "$0")/pods.sh"
 in_namespaces 900
 PATH=$PATH:$tools/seaweedfs/bin
-needs helm kubernetes-validate redis-cli curl weed
+needs helm kubernetes-validate promtool redis-cli curl weed
 kubernetes=$source_directory/deploy/kubernetes
 region='regions[0].name=na,regions[0].number=0'
 render() { helm template sojourn "${chart:-$kubernetes/sojourn}" --namespace sojourn "$@" 2>"$work/helm" || fail "$(cat "$work/helm")"; }
@@ -18,10 +18,21 @@ render >"$work/region.yaml"
 render --values "$kubernetes/values/own-cluster.yaml" --set 'here={eu}' --set monitoring.serviceMonitor=true >"$work/eu.yaml"
 render --set "$region,regions[0].nodesMax=12,certificates.from=none,sharing.machines=reluctantly,regions[0].backup=s3://b/,backup.secret=s" \
     --set backup.serviceAccountName=backups >"$work/open.yaml"
+render --values "$kubernetes/values/witness.yaml" --set-string 'settings.file=[users.admin],podLabels.team=web' \
+    --set 'serviceAccountName=nodes,extraEnv[0].name=RUST_BACKTRACE,extraEnv[0].value=full' >"$work/witness.yaml"
+for text in 'team: web' 'serviceAccountName: "nodes"' 'name: RUST_BACKTRACE'; do
+    grep -q "$text" "$work/witness.yaml" || fail "the pods lack $text"
+done
 grep -q 'serviceAccountName: "backups"' "$work/open.yaml" || fail "the backup job lacks its service account"
 # What is not Kubernetes' own, but cert-manager's and the Prometheus operator's, has no schema here.
-for manifest in region eu open manifests/three-regions; do pods own "$work/$manifest.yaml"; done >"$work/own.yaml"
+for manifest in region eu open witness manifests/three-regions; do pods own "$work/$manifest.yaml"; done >"$work/own.yaml"
 kubernetes-validate --strict -k 1.35.0 "$work/own.yaml" >"$work/valid" 2>&1 || fail "$(cat "$work/valid")"
+
+echo "alerts on an old backup"
+render --set "$region,regions[0].backup=s3://b/,backup.secret=s,monitoring.alerts=true" --show-only templates/monitoring.yaml |
+    sed -n '/^spec:/,$ s/^  //p' >"$work/chart-alerts.yml"
+cp "$source_directory/deploy/tests/chart-alerts.test.yml" "$work"
+promtool test rules "$work/chart-alerts.test.yml" >"$work/alerts" 2>&1 || fail "$(cat "$work/alerts")"
 
 echo "unready pods stay reachable"
 for manifest in region eu manifests/three-regions; do pods reachable "$work/$manifest.yaml"; done

@@ -3,12 +3,13 @@
     pods.py own MANIFEST                 prints the objects of Kubernetes itself, without those of operators
     pods.py fixed MANIFEST               prints what restarts pods when it changes, and what cannot be changed
     pods.py lay MANIFEST DIRECTORY       writes files, arguments, environment and mounts of each pod into a directory of its own
-    pods.py jobs MANIFEST DIRECTORY      does the same for the pod of each CronJob
+    pods.py jobs MANIFEST DIRECTORY      does the same for the pod of each Job and CronJob
     pods.py reachable MANIFEST           fails if peers, operators or Prometheus need a pod to be ready, or an outage restarts it
 
 Secrets are not in manifests: DIRECTORY/secrets/NAME has a file for each key.
 """
 
+import base64
 import json
 import os
 import pathlib
@@ -19,7 +20,15 @@ import yaml
 
 
 def objects(manifest):
-    return [one for one in yaml.safe_load_all(open(manifest)) if one]
+    return [item for one in yaml.safe_load_all(open(manifest)) if one for item in one.get("items", [one])]
+
+
+def config_maps(found):
+    def files(one):
+        texts = {file: text.encode() for file, text in one.get("data", {}).items()}
+        return texts | {file: base64.b64decode(text) for file, text in one.get("binaryData", {}).items()}
+
+    return {one["metadata"]["name"]: files(one) for one in found if one["kind"] == "ConfigMap"}
 
 
 def own(manifest):
@@ -48,7 +57,7 @@ def reachable(manifest: str) -> None:
 
 def lay(manifest, directory):
     found = objects(manifest)
-    maps = {one["metadata"]["name"]: one["data"] for one in found if one["kind"] == "ConfigMap"}
+    maps = config_maps(found)
     for one in found:
         if one["kind"] == "StatefulSet":
             for at in range(one["spec"]["replicas"]):
@@ -56,7 +65,10 @@ def lay(manifest, directory):
 
 
 def jobs(manifest: str, directory: str) -> None:
-    for one in objects(manifest):
+    found = objects(manifest)
+    for one in found:
+        if one["kind"] == "Job":
+            lay_pod(one["metadata"]["name"], one["spec"]["template"]["spec"], config_maps(found), pathlib.Path(directory))
         if one["kind"] == "CronJob":
             lay_pod(one["metadata"]["name"], one["spec"]["jobTemplate"]["spec"]["template"]["spec"], {}, pathlib.Path(directory))
 
@@ -72,7 +84,7 @@ def lay_pod(name, pod, maps, directory):
         if "configMap" in volume:
             give(source, group, 0o755)
             for file, text in maps[volume["configMap"]["name"]].items():
-                (source / file).write_text(text)
+                (source / file).write_bytes(text)
         else:
             shutil.copytree(directory / "secrets" / volume["secret"]["secretName"], source)
             for file in source.iterdir():
@@ -81,17 +93,18 @@ def lay_pod(name, pod, maps, directory):
 
     def value(entry):
         reference = entry.get("valueFrom", {})
-        if reference.get("fieldRef") == {"fieldPath": "metadata.labels['topology.kubernetes.io/zone']"}:
+        if reference.get("fieldRef", {}).get("fieldPath") == "metadata.labels['topology.kubernetes.io/zone']":
             return f"zone-{name.rsplit('-', 1)[1]}"
         if "fieldRef" in reference:
             assert reference["fieldRef"]["fieldPath"] == "metadata.name", reference
             return name
         if "secretKeyRef" in reference:
             secret = reference["secretKeyRef"]
-            return (directory / "secrets" / secret["name"] / secret["key"]).read_text()
+            file = directory / "secrets" / secret["name"] / secret["key"]
+            return None if secret.get("optional") and not file.exists() else file.read_text()
         return entry["value"]
 
-    environment = {entry["name"]: value(entry) for entry in container["env"]}
+    environment = {entry["name"]: value(entry) for entry in container["env"] if value(entry) is not None}
     for entry in container.get("envFrom", []):
         environment.update({file.name: file.read_text() for file in (directory / "secrets" / entry["secretRef"]["name"]).iterdir()})
 

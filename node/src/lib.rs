@@ -8,6 +8,7 @@ mod certificate_ages;
 pub mod cli;
 pub mod config;
 mod disk_room;
+mod first_admin;
 mod health;
 mod identity;
 mod key_ring_file;

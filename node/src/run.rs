@@ -2,8 +2,8 @@
 
 use crate::{
     certificate_ages,
-    config::{Given, Listen, NodeConfig},
-    disk_room, health,
+    config::{Given, InitialPassword, Listen, NodeConfig},
+    disk_room, first_admin, health,
     identity::{ConnectedNode, identify_and_connect, remember_world},
     key_ring_file::KeyRingFile,
     node_options::node_options,
@@ -349,6 +349,10 @@ impl Running {
             node.host.until_handover.spawn(RevocationSync(node.store.clone()));
         }
         let (number, is_restart) = (identity.node.0, identity.world != 0);
+        let is_new = !is_restart && config.join.is_none() && !config.other_regions.is_witness;
+        if let Some(InitialPassword(password)) = config.initial_admin_password.clone().filter(|_| is_new) {
+            tokio::spawn(first_admin::create(node.clone(), control.clone(), password));
+        }
         let said_keys = config.other_regions.mint_keys().filter(|_| !config.other_regions.is_witness);
         if let Some(said) = &said_keys {
             node.mint_keys.follow_secret(said.clone());

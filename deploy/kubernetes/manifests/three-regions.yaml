@@ -28,6 +28,10 @@ spec:
             matchLabels:
               app.kubernetes.io/name: sojourn-backup
               app.kubernetes.io/instance: sojourn
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/name: sojourn-hook
+              app.kubernetes.io/instance: sojourn
     - ports: [{port: grpc}, {port: redis}]
       from:
         - namespaceSelector: {}

@@ -18,6 +18,8 @@ image:
 #   coordinates     where it is, in degrees north and east, such as "50.11,8.68"; known for na, eu and apac
 #   nodeSelector    machines for its pods, such as {topology.kubernetes.io/region: europe-west3}
 #   backup          where this region stores scheduled backups, such as s3://BUCKET/sojourn/. Set it for one region of each area
+#   resources       for its pods, instead of the general `resources`
+#   witness         true for a third site that only votes: one pod, without sessions. See values/witness.yaml
 regions:
   - name: na
     number: 0
@@ -33,6 +35,21 @@ ipv6: false
 # A Secret with what all regions share. Needed with several regions, and good to have from the start if there may be some later:
 #   kubectl create secret generic sojourn-world --from-literal=id=$(openssl rand -hex 16) --from-literal=secret=$(openssl rand -hex 32)
 worldSecret: ""
+
+admin:
+  # A Secret whose entry `password` (12 characters or more) becomes that of the user `admin` in a new cluster. The chart's hooks log in
+  # with it to apply `settings`, to drain pods before a scale-down, and to admit a witness.
+  #   kubectl create secret generic sojourn-admin --from-literal=password=$(openssl rand -hex 16)
+  secret: ""
+
+# Namespaces, users, the failover policy and areas, applied after each installation and upgrade.
+settings:
+  # The text of a settings file: --set-file settings.file=settings.toml
+  file: ""
+  # A Secret with the environment variables that its passwords refer to.
+  secret: ""
+  # Whether to remove what the file does not list, including namespaces with their sessions. The file must then list the user `admin`.
+  prune: false
 
 # Further keys of a node's configuration, such as {"log.level": "debug"}. A change restarts the pods, one after the other.
 config: {}
@@ -54,6 +71,8 @@ backup:
   # How many backups of each area are kept. Those of another cluster, such as an earlier installation, are never deleted.
   keep: 7
   deadlineSeconds: 21600
+  # With `monitoring.alerts`, the age of the last backup at which SojournBackupOld fires. It needs kube-state-metrics.
+  alertAfterHours: 36
   # A Secret with the job's environment: an admin's token, and the AWS_* variables of docs/operate/backup.md.
   #   kubectl create secret generic sojourn-backup --from-literal=SOJOURN_TOKEN=... --from-literal=AWS_ACCESS_KEY_ID=... \
   #       --from-literal=AWS_SECRET_ACCESS_KEY=... --from-literal=AWS_REGION=...
@@ -109,6 +128,11 @@ sharing:
 tolerations: []
 priorityClassName: ""
 podAnnotations: {}
+podLabels: {}
+# Further environment variables of the nodes, as in a container's `env`.
+extraEnv: []
+# An existing ServiceAccount for the nodes and the hooks. They do not use the Kubernetes API.
+serviceAccountName: ""
 
 # How long a pod goes on that is to stop while the others have no majority without it: a week. Otherwise it stops within seconds.
 terminationGracePeriodSeconds: 604800

@@ -86,6 +86,10 @@ enum Act {
     Upgrade(UpgradeArgs),
     /// Permanently remove a drained node from the region
     RemoveNode(drain::RemoveArgs),
+    /// Drain nodes, wait until they hold nothing, and remove them
+    ///
+    /// It skips names that are not members, so it can be repeated. It stops at a node whose replicas no other node can take.
+    Decommission(drain::DecommissionArgs),
     /// Transfer the leadership of a Raft group to another node
     TransferLeader {
         /// `system`, or a shard number
@@ -131,6 +135,7 @@ pub async fn run(args: ClusterArgs) -> anyhow::Result<()> {
         },
         Act::Upgrade(args) => upgrade::run(&client, args).await,
         Act::RemoveNode(args) => drain::remove(&client, args).await,
+        Act::Decommission(args) => drain::decommission(&client, args).await,
         Act::TransferLeader { group, to } => {
             let to = drain::member(&client.status().await?, &to).map_or(to, |member| member.node.clone());
             let body = Transfer { group: group.clone(), to: to.clone() };

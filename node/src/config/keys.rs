@@ -71,6 +71,12 @@ pub const KEYS: &[Key] = &[
         "Accept loopback clients without authentication. Disable if a local proxy forwards remote clients",
     ),
     typed(
+        "initial_admin_password",
+        Form::Secret(12),
+        None,
+        "Password of the user `admin`, which is created when a cluster is bootstrapped. No effect on an existing cluster",
+    ),
+    typed(
         "insecure",
         Form::Switch,
         Some("false"),

@@ -125,6 +125,18 @@ pub struct NodeConfig {
     pub insecure: bool,
     /// Whether clients on the node's own machine need no login.
     pub trusts_loopback: bool,
+    /// The password of the user `admin`, if a new cluster is to start with one.
+    pub initial_admin_password: Option<InitialPassword>,
+}
+
+/// A password that `Debug` does not show.
+#[derive(Clone, PartialEq, Eq)]
+pub struct InitialPassword(pub(crate) String);
+
+impl std::fmt::Debug for InitialPassword {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("InitialPassword(..)")
+    }
 }
 
 impl NodeConfig {
@@ -188,6 +200,7 @@ impl NodeConfig {
             sealing_keys: source.text("sealing.keys").map(PathBuf::from),
             insecure: source.flag("insecure"),
             trusts_loopback: source.flag("trust_loopback"),
+            initial_admin_password: source.text("initial_admin_password").map(InitialPassword),
         };
         faults.0.extend(config.contradictions());
         faults.or(config)

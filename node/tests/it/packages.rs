@@ -4,7 +4,8 @@ use sojourn_test_kit::{Said, said, skip};
 use std::{path::Path, process::Command};
 
 /// The packages, the image, the Helm chart, and three regions by the page on deploying.
-const SCRIPTS: [&str; 5] = ["packages.sh", "container.sh", "kubernetes.sh", "kubernetes-api.sh", "three-regions.sh"];
+const SCRIPTS: [&str; 6] =
+    ["packages.sh", "container.sh", "kubernetes.sh", "kubernetes-api.sh", "kubernetes-hooks.sh", "three-regions.sh"];
 
 /// The exit code of a script that misses something on this machine.
 const SKIPPED: i32 = 77;

@@ -8,8 +8,17 @@
 {{- if not (or $here .domain) -}}
 {{- fail (printf "regions: %s is not run by this release, so set its `domain`: the DNS suffix of its pod names" .name) -}}
 {{- end -}}
-{{- $nodes := int (default 3 .nodes) -}}
-{{- $founders := int (ternary .founders 3 (hasKey . "founders")) -}}
+{{- if .witness -}}
+{{- range keys (pick . "nodes" "nodesMax" "founders" "backup") -}}
+{{- fail (printf "regions: a witness is one pod without sessions, so remove its `%s`" .) -}}
+{{- end -}}
+{{- if ne (len $.Values.regions) 3 -}}
+{{- fail "regions: a witness needs exactly two regions beside it" -}}
+{{- end -}}
+{{- end -}}
+{{- $usual := ternary 1 3 (eq (toString .witness) "true") -}}
+{{- $nodes := int (default $usual .nodes) -}}
+{{- $founders := int (ternary .founders $usual (hasKey . "founders")) -}}
 {{- $nodesMax := int (default $nodes .nodesMax) -}}
 {{- if lt $nodesMax $nodes -}}
 {{- fail (printf "regions: %s has %d nodes, which is more than its `nodesMax`" .name $nodes) -}}
@@ -21,6 +30,7 @@
 {{- $inside := printf "%s-nodes.%s.svc.%s" $service $.Release.Namespace $.Values.clusterDomain -}}
 {{- $all = append $all (dict
     "name" .name "number" (int .number) "here" $here "nodes" $nodes "nodesMax" $nodesMax "founders" $founders
+    "witness" (default false .witness) "resources" (default $.Values.resources .resources)
     "service" $service "inside" $inside "domain" (default $inside .domain) "zones" (default list .zones)
     "backup" (default "" .backup) "coordinates" (default "" .coordinates) "nodeSelector" (default dict .nodeSelector)) -}}
 {{- end -}}
@@ -34,6 +44,9 @@
 {{- end -}}
 {{- if and (hasKey .Values.config "client_tls.authority") (ne .Values.certificates.from "none") -}}
 {{- fail "config: with `client_tls.authority` the probes would need a client certificate, which Kubernetes probes cannot present" -}}
+{{- end -}}
+{{- range keys (pick (.Values.podLabels | default dict) "app.kubernetes.io/name" "app.kubernetes.io/instance" "sojourn/region") -}}
+{{- fail (printf "podLabels: the chart selects its pods by %s, so remove that label" .) -}}
 {{- end -}}
 {{- toJson $all -}}
 {{- end -}}
@@ -66,10 +79,15 @@ region.name = {{ toJson .region.name }}
 {{- with .region.coordinates }}
 region.coordinates = {{ toJson . }}
 {{- end }}
+{{- if .region.witness }}
+region.witness = true
+{{- end }}
 {{- if gt (len .regions) 1 }}
 world.regions = [
 {{- range $region := .regions }}
+{{- if not .witness }}
   "{{ .number }}:{{ .name }}={{ range $at := until 3 }}{{ if $at }}/{{ end }}{{ $region.service }}-{{ $at }}.{{ $region.domain }}:7403{{ end }}",
+{{- end }}
 {{- end }}
 ]
 {{- end }}
@@ -78,7 +96,7 @@ listen.grpc = "{{ $any }}:7400"
 listen.resp = "{{ $any }}:7401"
 listen.http = "{{ $any }}:7402"
 listen.peers = "{{ $any }}:7403"
-{{- if $values.sealingSecret }}
+{{- if and $values.sealingSecret (not .region.witness) }}
 sealing.keys = "/etc/sojourn/sealing/keys"
 {{- end }}
 {{- if ($values.geo).volume }}

@@ -49,5 +49,23 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
-  {{- .Files.Get "alerts.yml" | nindent 2 }}
+  {{- .Files.Get "alerts.yml" | trim | nindent 2 }}
+    {{- range include "sojourn.regions" . | fromJsonArray }}
+    {{- if and .here .backup }}
+    {{- $job := printf "{namespace=%q, cronjob=\"%s-backup\"}" $.Release.Namespace .service }}
+    {{- $hours := int ($.Values.backup.alertAfterHours | default 36) }}
+    - name: {{ .service }}-backup
+      rules:
+        # From kube-state-metrics. A job that has never succeeded counts from its creation.
+        - alert: SojournBackupOld
+          expr: |
+            time() - (max(kube_cronjob_status_last_successful_time{{ $job }}) or max(kube_cronjob_created{{ $job }})) > {{ $hours }} * 3600
+              or absent(kube_cronjob_created{{ $job }})
+          for: 15m
+          labels: {severity: warning, node_region: {{ .name | quote }}}
+          annotations:
+            summary: "no backup of {{ .name }} is known to have succeeded in {{ $hours }} hours; see the log of the job {{ .service }}-backup"
+            runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/unfinished.md
+    {{- end }}
+    {{- end }}
 {{- end }}

@@ -19,6 +19,8 @@ spec:
       from:
         - podSelector:
             matchLabels: {{- include "sojourn.backupLabels" . | nindent 14 }}
+        - podSelector:
+            matchLabels: {{- include "sojourn.hookLabels" . | nindent 14 }}
     {{- with .Values.networkPolicy.regions }}
     - ports: [{port: peers}]
       from: {{- toYaml . | nindent 8 }}

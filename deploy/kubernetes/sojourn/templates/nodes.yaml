@@ -8,6 +8,10 @@
 {{- if gt (int .nodesMax) $replicas }}
 {{- /* Pods that were added since must not be taken away by an upgrade. */}}
 {{- $replicas = max $replicas (int (dig "spec" "replicas" 0 $running)) }}
+{{- if or ($.Values.admin).secret (eq $.Values.certificates.from "none") }}
+{{- /* Those beyond the maximum have been removed by the hook. */}}
+{{- $replicas = min $replicas (int .nodesMax) }}
+{{- end }}
 {{- if not $running }}
 {{- /* Nor by the one that creates the StatefulSet again for larger volumes. */}}
 {{- range $at := until (int .nodesMax) }}
@@ -36,6 +40,9 @@ spec:
   template:
     metadata:
       labels: {{- $labels | nindent 8 }}
+        {{- with $.Values.podLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       annotations:
         sojourn/configuration: {{ include "sojourn.shared" (dict "root" $ "region" . "regions" $regions) | sha256sum }}
         {{- with .zones }}
@@ -45,6 +52,9 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
+      {{- with $.Values.serviceAccountName }}
+      serviceAccountName: {{ . | quote }}
+      {{- end }}
       automountServiceAccountToken: false
       # Variables such as SOJOURN_PORT would be taken for keys of the configuration.
       enableServiceLinks: false
@@ -111,12 +121,22 @@ spec:
             - name: SOJOURN_REGION_WORLD
               valueFrom:
                 secretKeyRef: {name: {{ . }}, key: id}
+            {{- if not $region.witness }}
             - name: SOJOURN_WORLD_SECRET
               valueFrom:
                 secretKeyRef: {name: {{ . }}, key: secret}
             - name: SOJOURN_WORLD_SECRET_BEFORE
               valueFrom:
                 secretKeyRef: {name: {{ . }}, key: secret_before, optional: true}
+            {{- end }}
+            {{- end }}
+            {{- if and ($.Values.admin).secret (not .witness) }}
+            - name: SOJOURN_INITIAL_ADMIN_PASSWORD
+              valueFrom:
+                secretKeyRef: {name: {{ $.Values.admin.secret }}, key: password}
+            {{- end }}
+            {{- with $.Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
             {{- end }}
           ports:
             - {name: grpc, containerPort: 7400}
@@ -144,7 +164,7 @@ spec:
             preStop:
               exec:
                 command: [/usr/bin/sojourn, cluster, ok-to-stop, --wait, --then, 5s, --unless-all-wait, 1m]
-          resources: {{- toYaml $.Values.resources | nindent 12 }}
+          resources: {{- toYaml .resources | nindent 12 }}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -157,7 +177,7 @@ spec:
             - {name: nodes, mountPath: /etc/sojourn/nodes, readOnly: true}
             - {name: clients, mountPath: /etc/sojourn/clients, readOnly: true}
             {{- end }}
-            {{- if $.Values.sealingSecret }}
+            {{- if and $.Values.sealingSecret (not .witness) }}
             - {name: sealing, mountPath: /etc/sojourn/sealing, readOnly: true}
             {{- end }}
             {{- if ($.Values.geo).volume }}
@@ -177,7 +197,7 @@ spec:
             secretName: {{ $.Release.Name }}-clients
             defaultMode: 0440
         {{- end }}
-        {{- with $.Values.sealingSecret }}
+        {{- with and (not .witness) $.Values.sealingSecret }}
         - name: sealing
           secret:
             secretName: {{ . }}

@@ -1,6 +1,7 @@
 {{- range $region := include "sojourn.regions" . | fromJsonArray }}
 {{- if .here }}
 {{- $labels := include "sojourn.labels" (dict "release" $.Release.Name "region" .name) }}
+{{- if not .witness }}
 ---
 # For clients: the pods that can serve sessions.
 apiVersion: v1
@@ -17,6 +18,7 @@ spec:
   ports:
     - {name: grpc, port: 7400, targetPort: grpc}
     - {name: redis, port: 7401, targetPort: redis}
+{{- end }}
 ---
 # The names of the pods. Unready pods keep them: they need their peers to start, and to regain the region's lease.
 apiVersion: v1

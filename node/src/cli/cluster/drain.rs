@@ -44,6 +44,51 @@ pub struct RemoveArgs {
     consent: ConsentArgs,
 }
 
+/// The arguments of `decommission`.
+#[derive(Debug, Args)]
+pub struct DecommissionArgs {
+    /// Node names or ids
+    #[arg(required = true)]
+    names: Vec<String>,
+    #[command(flatten)]
+    consent: ConsentArgs,
+}
+
+/// Drains and removes nodes, one after the other.
+///
+/// # Errors
+/// What went wrong, and what to do about it.
+pub async fn decommission(
+    client: &Client,
+    DecommissionArgs { names, consent }: DecommissionArgs,
+) -> anyhow::Result<()> {
+    for name in names {
+        let status = client.status().await?;
+        let Some(leaving) = member(&status, &name) else {
+            output::print(&format!("{name} is not a member of region {}\n", status.region))?;
+            continue;
+        };
+        let (node, none) = (&leaving.node, BTreeSet::new());
+        let what_if = WhatIf { drained: Some(node.clone()), ..WhatIf::default() };
+        let moves = client.call(operations::plan_rebalance(&what_if)).await?;
+        let foreseen = foreseen(node, &moves, &status);
+        let can_leave = kept(node, &moves).is_empty() && (!moves.paused || leaving.votes_in.is_empty());
+        anyhow::ensure!(can_leave, "{node} was not drained, because it would keep replicas:\n{}", foreseen.trim_end());
+        consent.ask(&format!("{foreseen}Then {node} is removed, and can never rejoin with its current data.\n"))?;
+        client.call(operations::drain_node(&Drain { node: node.clone(), draining: true })).await?;
+        let look = async |client: &Client| {
+            Ok(match progress(&client.status().await?, node, &none, left(leaving, &none)) {
+                Progress::Over(_) => Progress::Over(format!("Removing {node}")),
+                going => going,
+            })
+        };
+        FollowArgs::WAITING.run(client, look).await?;
+        client.call(operations::remove_node(&Remove { node: node.clone(), force: false })).await?;
+        output::print(&format!("{node} was removed; stop it and delete its data\n"))?;
+    }
+    Ok(())
+}
+
 /// Drains a node, or stops that.
 ///
 /// # Errors
