@@ -69,8 +69,15 @@ pub(super) async fn ready(node: Node, Query(query): Query<ReadinessQuery>) -> (S
             "no shard has a quorum, and most nodes of this region do not answer: check them and the links to them";
         return readiness(&[reason.to_owned()]);
     }
-    if let Some(reason) = why_no_lease(&node).filter(|_| !query.scope.eq_ignore_ascii_case("local")) {
-        return readiness(&[format!("this node has no lease, because {reason}, and run `sojourn doctor`")]);
+    if !query.scope.eq_ignore_ascii_case("local") {
+        if let Some(reason) = why_no_lease(&node) {
+            return readiness(&[format!("this node has no lease, because {reason}, and run `sojourn doctor`")]);
+        }
+        if let Some(outage) = node.control.as_ref().and_then(|control| control.total_outage()) {
+            return readiness(&[format!(
+                "no reachable region serves sessions, because {outage}: run `sojourn doctor`"
+            )]);
+        }
     }
     judged(&node.backend.topology(), node.started.elapsed())
 }

@@ -18,6 +18,7 @@ pub mod expiry;
 pub mod failover;
 mod fields;
 pub mod follow_user;
+pub mod forecast;
 pub mod glob;
 pub mod ids;
 pub mod key_leases;

@@ -13,6 +13,7 @@ use sojourn_admin::{
     api::{FinalizeUpgrade, Member, Upgrade},
     operations,
 };
+use sojourn_proto::wire::FORMAT_VERSION;
 
 /// Looks at an upgrade, or ends it.
 #[derive(Debug, Args)]
@@ -36,9 +37,12 @@ pub async fn run(client: &Client, args: UpgradeArgs) -> anyhow::Result<()> {
     match args.act {
         Act::Status(shown) => {
             warn_of_migrations(client).await;
-            shown.run(client, async |client: &Client| client.call(operations::get_upgrade()).await, page).await
+            shown.run(client, status, page).await
         }
         Act::Finalize(consent) => {
+            if let Some(reason) = outdated_node(&client.call(operations::get_upgrade()).await?) {
+                anyhow::bail!("cannot finalize the upgrade: {reason}");
+            }
             consent.ask(
                 "All regions will switch to the newest data format. After that, no node can be rolled back to an \
                  earlier version.\n",
@@ -50,6 +54,25 @@ pub async fn run(client: &Client, args: UpgradeArgs) -> anyhow::Result<()> {
             )
         }
     }
+}
+
+async fn status(client: &Client) -> anyhow::Result<Upgrade> {
+    let mut upgrade = client.call(operations::get_upgrade()).await?;
+    if let Some(reason) = outdated_node(&upgrade) {
+        upgrade.finalized = false;
+        upgrade.blocked_by.push(reason);
+    }
+    Ok(upgrade)
+}
+
+/// A node judges by the newest format that it knows itself, so one that is yet to be upgraded reports success.
+fn outdated_node(Upgrade { newest_format, .. }: &Upgrade) -> Option<String> {
+    (*newest_format < u64::from(FORMAT_VERSION)).then(|| {
+        format!(
+            "the contacted node supports data format {newest_format}, and this version has {FORMAT_VERSION}: upgrade all \
+             nodes first, or use the `sojourn` command of their version"
+        )
+    })
 }
 
 /// Warns of store migrations that an upgrade would disturb. Nodes that do not say are no reason to fail the command.
@@ -128,4 +151,17 @@ fn turns(members: Vec<Member>) -> Vec<Turn> {
     let mut turns: Vec<Turn> = members.into_iter().map(turn).collect();
     turns.sort_by_key(|turn| (turn.leads_system, turn.leads));
     turns
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_node_of_this_version_can_report_the_upgrade_as_finalized() {
+        let of =
+            |format: u8| Upgrade { newest_format: format.into(), finalized: true, blocked_by: vec![], regions: vec![] };
+        assert!(outdated_node(&of(FORMAT_VERSION - 1)).is_some());
+        assert_eq!(outdated_node(&of(FORMAT_VERSION)), None);
+    }
 }

@@ -22,11 +22,15 @@ pub fn judge(seen: &Seen, _: &Thresholds) -> Option<Vec<Finding>> {
 
 fn of_region(seen: &Seen, region: &SeenRegion) -> Vec<Finding> {
     let needed = region.status.indispensable();
-    let until_then = if needed.is_empty() {
-        String::new()
-    } else {
-        let needed: Vec<&str> = needed.into_iter().collect();
-        format!(" Until it recovers, quorum depends on {}.", needed.join(" and "))
+    let until_then = match Vec::from_iter(needed).as_slice() {
+        [] => String::new(),
+        [one] => format!(" Until it recovers, quorum depends on {one}. Do not stop or restart that node."),
+        [most @ .., last] => {
+            format!(
+                " Until it recovers, quorum depends on {} and {last}. Do not stop or restart them.",
+                most.join(", ")
+            )
+        }
     };
     let lost = lost_zones(&region.status);
     let is_in_lost_zone = |member: &Member| member.zone.as_deref().is_some_and(|zone| lost.contains_key(zone));
@@ -83,7 +87,10 @@ mod tests {
         healthy::stop(&mut seen, "na-1");
         let found = judge(&seen, &Thresholds::usual()).expect("known");
         assert_eq!(found.len(), 1);
-        assert_eq!(found[0].problem, "na-1 is unreachable. Until it recovers, quorum depends on na-0 and na-2.");
+        assert_eq!(
+            found[0].problem,
+            "na-1 is unreachable. Until it recovers, quorum depends on na-0 and na-2. Do not stop or restart them."
+        );
         assert_eq!(found[0].remedy, "ssh 10.0.0.2 sudo systemctl start sojourn");
         healthy::stop(&mut seen, "na-2");
         let found = judge(&seen, &Thresholds::usual()).expect("known");

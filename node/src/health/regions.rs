@@ -5,6 +5,12 @@ use sojourn_admin::{
     Seen, SeenNode, SeenRegion,
     api::{RegionStatus, Regions},
 };
+use sojourn_core::{
+    RegionId,
+    control::FailoverMode,
+    forecast::{Event, predict},
+    lease::LEASE_MS_MIN,
+};
 use sojourn_gateway::{
     health::{Finding, Severity},
     notation::about,
@@ -132,7 +138,7 @@ impl View<'_> {
                     format!("The sessions of {name} have no primary until the failover or failback completes.");
                 Some(kinds::REGION_CHANGES.critical(name, problem, self.look()))
             }
-            "open" if self.is_back(region, silence_ms) && !self.has_lost_most_voters(name) => settles(),
+            "open" if self.is_back(region, silence_ms) && !world.has_lost_most_voters(name) => settles(),
             "open" => {
                 let mut writers: Vec<&str> = region.acting.iter().map(|acts| acts.region.as_str()).collect();
                 writers.dedup();
@@ -173,16 +179,10 @@ impl View<'_> {
         }
     }
 
-    /// The last node of a region without a quorum is still heard, but the region is not back.
-    fn has_lost_most_voters(&self, name: &str) -> bool {
-        let voters = self.world.control.iter().flat_map(|control| &control.voters).filter(|voter| voter.region == name);
-        let (all, silent) = (voters.clone().count(), voters.filter(|voter| voter.silent).count());
-        all > 1 && 2 * silent > all
-    }
-
     /// Whether a region is heard again that others still take for lost.
     fn is_back(&self, region: &RegionStatus, silence_ms: u64) -> bool {
-        let is_heard = region.silent_ms.is_some_and(|silent| silent <= silence_ms);
+        // A region is fenced after a lease of silence, so a longer one may date from before the failover.
+        let is_heard = region.silent_ms.is_some_and(|silent| silent <= silence_ms.min(LEASE_MS_MIN));
         is_heard && (self.seen.is_from_within || self.seen.region(&region.region).is_some())
     }
 
@@ -192,17 +192,18 @@ impl View<'_> {
         let (name, silent) = (&region.region, region.silent_ms.filter(|silent| *silent > silence_ms)?);
         let since = about(silent);
         let Some(here) = self.seen.region(name) else {
-            // Who writes without leases may still do so, whatever the others have agreed on.
-            let unfit = witness::unfit_successor(self.world, name);
-            if is_automatic(self.world) && region.leased && unfit.is_none() && self.world.control.is_some() {
+            let (cluster, id) = (self.world.to_cluster(), RegionId(region.id));
+            if predict(&cluster, &Event::SiteLost(id)).homes.get(&id).is_some_and(|home| home.primary.is_ok()) {
                 let problem = format!(
                     "The control group has had no contact with {name} for {since}: another region failure could cause \
                      quorum loss."
                 );
                 return Some(kinds::REGION_UNHEARD.warning(name, problem, self.bring_back(name)));
             }
+            let forced =
+                predict(&cluster, &Event::ForcedFailover { region: id, from: self.world.id_of(self.asked.name())? });
             let risk =
-                unfit.map(|other| format!(" That can undo the logouts that {other} has missed.")).unwrap_or_default();
+                if forced.homes.values().any(|home| home.may_undo_logouts) { " That can undo logouts." } else { "" };
             let problem = format!(
                 "{name} has been unreachable for {since} and will not fail over automatically. Confirm that it is \
                  down before you force a failover.{risk}"
@@ -233,11 +234,13 @@ fn is_automatic(world: &Regions) -> bool {
     world.failover == "automatic"
 }
 
-/// Whether more than half of the regions would be left.
+/// Whether all sessions would still be served, or only wait for an operator, if any other region were lost too.
 fn may_lose_another(world: &Regions) -> bool {
-    let members = world.regions.iter().filter(|region| region.phase != "forgotten");
-    let away = members.filter(|region| region.away).count();
-    2 * (away + 1) < world.sites()
+    let mut cluster = world.to_cluster().with_failover(FailoverMode::Automatic);
+    let (away, present): (Vec<_>, Vec<_>) = cluster.metadata.members().partition(|region| region.away);
+    let [away, present] = [away, present].map(|regions| Vec::from_iter(regions.iter().map(|region| region.id)));
+    cluster.down_sites.extend(away);
+    present.into_iter().all(|region| predict(&cluster, &Event::SiteLost(region)).outages().next().is_none())
 }
 
 #[cfg(test)]
@@ -312,6 +315,7 @@ mod tests {
             (apac.silent_ms, apac.leased) = (Some(42_000), false);
         });
         assert_eq!(unleased[0], *operator, "as after a failover without a majority");
+        assert!(operator.problem.ends_with("That can undo logouts."), "{operator:?}");
     }
 
     #[test]
@@ -350,6 +354,8 @@ mod tests {
             "{cut:?}"
         );
         assert_eq!((cut.severity, cut.remedy.as_str()), (Severity::Critical, "sojourn dev wan heal"));
+        seen.regions[0].world.as_mut().expect("known").regions[2].silent_ms = Some(3_200);
+        assert!(!judged(&seen).problem.starts_with("apac is back"), "it was last heard before its failover");
         seen.regions[0].world.as_mut().expect("known").regions[2].silent_ms = Some(20);
         assert!(judged(&seen).problem.starts_with("apac is back and is reconciling"));
     }

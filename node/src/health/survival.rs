@@ -1,13 +1,22 @@
 //! Which failures a cluster would survive at present. These are statements, not findings: they never change an exit code.
 
-use super::{namespaces, remedy, witness, zones};
+use super::{namespaces, remedy, zones};
 use serde::Serialize;
 use sojourn_admin::{
     Seen, SeenRegion,
     api::{LogoutRisk, Member, Regions},
 };
-use sojourn_core::{control::AUTOMATIC_REGIONS_MIN, lease::LEASE_MS_DEFAULT};
+use sojourn_core::{
+    NodeId, RegionId,
+    control::AUTOMATIC_REGIONS_MIN,
+    forecast::{Cluster, Event, Forecast, Outage, predict},
+    lease::LEASE_MS_DEFAULT,
+};
 use sojourn_gateway::notation::show_duration;
+use std::collections::BTreeSet;
+
+/// The data format since which nodes record their zones.
+const ZONES_SINCE: u8 = 14;
 
 /// What a cluster survives, and the settings that bear on it.
 #[derive(Debug, Serialize)]
@@ -62,15 +71,25 @@ pub fn assess(seen: &Seen) -> Survival {
         verdict,
         text,
     };
-    let local = seen.regions.iter().flat_map(|region| {
+    let world = seen.world();
+    let mut cluster = world.map(|(_, world)| world.to_cluster()).unwrap_or_default();
+    // A region that has not joined has no id yet, and no part in the others' fate.
+    let ids = (1..).zip(&seen.regions).map(|(position, region)| {
+        world.and_then(|(_, world)| world.id_of(region.name())).unwrap_or(RegionId(u16::MAX - position))
+    });
+    let regions = Vec::from_iter(seen.regions.iter().zip(ids));
+    regions.iter().for_each(|(region, id)| region.status.add_to(&mut cluster, *id));
+    let now = predict(&cluster, &Event::Nothing);
+    let local = regions.iter().flat_map(|(region, id)| {
+        let place = Place { cluster: &cluster, now: &now, region, id: *id };
         [
-            statement("node", Some(region.name()), node_loss(region)),
-            statement("zone", Some(region.name()), zone_loss(region)),
+            statement("node", Some(region.name()), place.node_loss()),
+            statement("zone", Some(region.name()), place.zone_loss()),
         ]
     });
-    let world = seen.world();
+    let of_regions = world.map(|(_, world)| statement("region", None, region_loss(&cluster, world)));
     Survival {
-        survives: local.chain(world.map(|(_, world)| statement("region", None, region_loss(world)))).collect(),
+        survives: local.chain(of_regions).collect(),
         notes: world.map(|(asked, world)| notes(asked, world)).unwrap_or_default(),
     }
 }
@@ -83,50 +102,80 @@ fn by_itself() -> (Verdict, String) {
     (Verdict::Yes, "yes, by itself".to_owned())
 }
 
-fn node_loss(SeenRegion { status, .. }: &SeenRegion) -> (Verdict, String) {
-    let is_needed =
-        |node: &&Member| !status.stopped_without(|member| is_down(member) || member.id == node.id).is_empty();
-    let needed = status.members.iter().filter(|member| !is_down(member)).filter(is_needed);
-    match Vec::from_iter(needed.map(|member| member.node.as_str())).as_slice() {
-        _ if !status.stopped_without(is_down).is_empty() => (Verdict::No, "no, a quorum is already lost".to_owned()),
-        [] => by_itself(),
-        needed => (Verdict::No, format!("no, a quorum depends on {}", needed.join(", "))),
+/// One region of a cluster.
+struct Place<'a> {
+    cluster: &'a Cluster,
+    /// The forecast if nothing more happens.
+    now: &'a Forecast,
+    region: &'a SeenRegion,
+    id: RegionId,
+}
+
+impl Place<'_> {
+    /// Whether the loss of these nodes stops a Raft group, or any sessions that are served now.
+    fn depends_on(&self, is_lost: impl Fn(&Member) -> bool) -> bool {
+        let lost = self.region.status.members.iter().filter(|member| is_lost(member));
+        let after = predict(self.cluster, &Event::NodesLost(lost.map(|it| (self.id, NodeId(it.id))).collect()));
+        let is_served = |home| self.now.homes.get(&home).is_some_and(|home| home.primary.is_ok());
+        after.stopped_groups != self.now.stopped_groups || after.outages().any(|(home, _)| is_served(home))
+    }
+
+    fn has_no_lease(&self) -> Option<(Verdict, String)> {
+        let has_none = self.now.homes.get(&self.id)?.primary == Err(Outage::NoLease);
+        has_none.then(|| (Verdict::No, "no, the control group's quorum is already lost".to_owned()))
+    }
+
+    fn node_loss(&self) -> (Verdict, String) {
+        let status = &self.region.status;
+        if !status.stopped_without(is_down).is_empty() {
+            return (Verdict::No, "no, a quorum is already lost".to_owned());
+        }
+        let needed = status.members.iter().filter(|node| self.depends_on(|member| member.id == node.id));
+        match Vec::from_iter(needed.map(|member| member.node.as_str())).as_slice() {
+            [] => self.has_no_lease().unwrap_or_else(by_itself),
+            needed => (Verdict::No, format!("no, a quorum depends on {}", needed.join(", "))),
+        }
+    }
+
+    fn zone_loss(&self) -> (Verdict, String) {
+        let status = &self.region.status;
+        if let Some(losses) = zones::losses(status, is_down) {
+            return (Verdict::No, format!("no, {losses}"));
+        }
+        let mut needed = status.zones();
+        needed.retain(|zone| self.depends_on(|member| member.zone.as_deref() == Some(*zone)));
+        if !needed.is_empty() {
+            let needed = Vec::from_iter(needed).join(", ");
+            return (Verdict::No, format!("no, the control group's quorum depends on zone {needed}"));
+        }
+        if status.members.iter().any(|member| member.zone.is_none() && !member.votes_in.is_empty()) {
+            let is_pending =
+                self.region.upgrade.iter().flat_map(|upgrade| &upgrade.regions).any(|formats| {
+                    formats.region == self.region.name() && formats.written_format < u64::from(ZONES_SINCE)
+                });
+            let until = if is_pending { "the upgrade is finalized" } else { "all nodes have `node.zone`" };
+            return (Verdict::Unknown, format!("unknown until {until}"));
+        }
+        self.has_no_lease().unwrap_or_else(by_itself)
     }
 }
 
-fn zone_loss(SeenRegion { status, .. }: &SeenRegion) -> (Verdict, String) {
-    if let Some(losses) = zones::losses(status, is_down) {
-        return (Verdict::No, format!("no, {losses}"));
-    }
-    if status.members.iter().any(|member| member.zone.is_none() && !member.votes_in.is_empty()) {
-        return (Verdict::Unknown, "unknown until all nodes have `node.zone` and any upgrade is finalized".to_owned());
-    }
-    by_itself()
-}
-
-fn region_loss(world: &Regions) -> (Verdict, String) {
-    let members = || world.regions.iter().filter(|region| region.phase != "forgotten");
-    let (all, present) = (world.sites(), members().filter(|region| !region.away).count());
-    if present < 2 {
+fn region_loss(cluster: &Cluster, world: &Regions) -> (Verdict, String) {
+    let present = Vec::from_iter(cluster.metadata.members().filter(|region| !region.away));
+    if present.len() < 2 {
         return (Verdict::No, "no, there is no other region to take over".to_owned());
     }
-    let has_witness = world.witness.as_ref().is_some_and(|it| witness::votes(world, it));
-    let reason = if all < AUTOMATIC_REGIONS_MIN {
-        "automatic failover needs three regions or a witness"
-    } else if world.failover != "automatic" {
-        "failover is manual"
-    } else if 2 * (present - 1 + usize::from(has_witness)) <= all || world.control.is_none() {
-        "the remaining regions would have no majority"
-    } else if members().any(|region| !region.away && !region.leased) {
-        "not all regions hold a lease yet"
-    } else if world.witness.as_ref().is_some_and(|it| !it.behind.is_empty()) {
-        "a region has not caught up yet"
-    } else if world.staying.is_empty() {
-        return by_itself();
-    } else {
-        return (Verdict::Yes, "yes, by itself; pinned sessions need another region in their area".to_owned());
-    };
-    (Verdict::WithOperator, format!("only with an operator, because {reason}"))
+    let losses = present.iter().map(|region| predict(cluster, &Event::SiteLost(region.id)));
+    let outages = BTreeSet::from_iter(losses.flat_map(|it| Vec::from_iter(it.outages().map(|(_, why)| why))));
+    // Stopped shards are stated with their region.
+    match outages.iter().find(|why| **why != Outage::ShardsStopped) {
+        None if world.staying.is_empty() => by_itself(),
+        None => (Verdict::Yes, "yes, by itself; pinned sessions need another region in their area".to_owned()),
+        Some(reason) => {
+            let others = if outages.contains(&Outage::NoLease) { "; until then, the others stop too" } else { "" };
+            (Verdict::WithOperator, format!("only with an operator, because {reason}{others}"))
+        }
+    }
 }
 
 fn notes(asked: &SeenRegion, world: &Regions) -> Vec<Note> {
@@ -170,6 +219,7 @@ fn notes(asked: &SeenRegion, world: &Regions) -> Vec<Note> {
 mod tests {
     use super::{Verdict::*, *};
     use crate::health::{findings, healthy};
+    use sojourn_admin::api::{Voter, WitnessStatus};
 
     /// For a node and a zone of `na`, and for a region.
     fn verdicts(seen: &Seen) -> [Verdict; 3] {
@@ -187,6 +237,22 @@ mod tests {
         }
         healthy::stop(&mut seen, "na-1");
         assert_eq!(verdicts(&seen), [No, No, Yes]);
+    }
+
+    #[test]
+    fn beside_a_witness_the_last_region_depends_on_each_of_its_voters() {
+        let mut seen = healthy::world();
+        seen.regions.truncate(1);
+        let world = seen.regions[0].world.as_mut().expect("known");
+        world.regions.truncate(2);
+        world.witness = Some(WitnessStatus { region: "tie".to_owned(), behind: vec!["eu".to_owned()] });
+        let eu = &mut world.regions[1];
+        (eu.phase, eu.away, eu.silent_ms, eu.acting[0].region) = ("open".into(), true, Some(60_000), "na".into());
+        let voters = [("na", 1), ("na", 2), ("na", 3), ("eu", 1), ("eu", 2), ("eu", 3), ("tie", 1)];
+        let voter =
+            |(region, node): (&str, u64)| Voter { region: region.into(), node, name: None, silent: region == "eu" };
+        world.control.as_mut().expect("known").voters = voters.map(voter).into();
+        assert_eq!(assess(&seen).survives[0].text, "no, a quorum depends on na-0, na-1, na-2");
     }
 
     #[test]

@@ -13,11 +13,6 @@ pub fn votes(world: &Regions, witness: &WitnessStatus) -> bool {
     voters.any(|voter| voter.region == witness.region && !voter.silent)
 }
 
-/// The other region, if it may not take over from `lost` without an operator.
-pub fn unfit_successor<'a>(world: &'a Regions, lost: &str) -> Option<&'a String> {
-    world.witness.as_ref()?.behind.iter().find(|region| *region != lost)
-}
-
 pub fn finding(asked: &SeenRegion, world: &Regions) -> Option<Finding> {
     let witness = world.witness.as_ref()?;
     let name = &witness.region;

@@ -7,7 +7,7 @@ use crate::api::{
 };
 use axum::{Json, extract::Query, http::StatusCode};
 use sojourn_cluster::{
-    control::{Control, NotAgreed},
+    control::{Control, Figures, NotAgreed},
     geo::client_address::parse_address,
     pipeline::shard_report::SessionsByHome,
 };
@@ -104,7 +104,13 @@ pub async fn plan_failover(node: Node, Body(RegionName { region }): Body<RegionN
     let (control, state) = world(&node)?;
     let lost = named(&state, &region)?.id;
     let (view, homes) = tokio::join!(control.view(), homes(&node));
-    Ok(Json(FailOverPlan::of(&state, lost, view.here, view.figures.as_ref(), homes.as_ref())))
+    let has_leader = view.figures.is_some();
+    let figures = view.figures.unwrap_or_else(|| {
+        let silent_ms = state.sites().map(|site| (site, control.unanswered_for(site).as_millis() as u64));
+        Figures { silent_ms: silent_ms.filter(|(_, ms)| *ms > 0).collect(), ..Figures::default() }
+    });
+    let plan = FailOverPlan::of(&state, lost, view.here, Some(&figures), homes.as_ref());
+    Ok(Json(FailOverPlan { needs_force: plan.needs_force || !has_leader, ..plan }))
 }
 
 pub async fn fail_back(

@@ -10,7 +10,8 @@ use sojourn_cluster::{
     status::{GroupName, GroupStatus, MemberStatus, RegionStatus, ReplicaStatus},
 };
 use sojourn_core::{
-    NodeId, SlotTable,
+    NodeId, RegionId, SlotTable,
+    forecast::{Cluster, Event, predict},
     region::{self, OtherKey},
     zones::Zones,
 };
@@ -263,28 +264,27 @@ impl Status {
 
     /// The groups that would have no majority without these nodes.
     pub fn stopped_without(&self, is_lost: impl Fn(&Member) -> bool) -> Vec<&Group> {
-        let left =
-            BTreeSet::from_iter(self.members.iter().filter(|member| !is_lost(member)).map(|member| &member.node));
-        let stops = |group: &&Group| {
-            let voters = || group.replicas.iter().filter(|replica| replica.votes);
-            2 * voters().filter(|voter| left.contains(&voter.node)).count() <= voters().count()
-        };
-        self.groups.iter().filter(stops).collect()
+        let (mut cluster, region) = (Cluster::default(), RegionId::default());
+        self.add_to(&mut cluster, region);
+        cluster.down_nodes.clear();
+        let lost = self.members.iter().filter(|member| is_lost(member)).map(|member| (region, NodeId(member.id)));
+        let stopped = predict(&cluster, &Event::NodesLost(lost.collect())).stopped_groups;
+        stopped.into_iter().filter_map(|position| self.groups.get(position)).collect()
     }
 
     /// The nodes without which a group would have no majority, though others of its replicas are down.
     pub fn indispensable(&self) -> BTreeSet<&str> {
-        let is_up = |node: &str| self.members.iter().any(|member| member.node == node && member.state != "down");
-        let mut nodes = BTreeSet::new();
-        for group in &self.groups {
-            let voters: Vec<&str> =
-                group.replicas.iter().filter(|replica| replica.votes).map(|replica| replica.node.as_str()).collect();
-            let up: Vec<&str> = voters.iter().copied().filter(|node| is_up(node)).collect();
-            if up.len() < voters.len() && up.len() == voters.len() / 2 + 1 {
-                nodes.extend(up);
-            }
-        }
-        nodes
+        let (mut cluster, region) = (Cluster::default(), RegionId::default());
+        self.add_to(&mut cluster, region);
+        let down = cluster.down_nodes.clone();
+        cluster.groups.retain(|group| group.voters.iter().any(|voter| down.contains(&(region, *voter))));
+        let stopped = predict(&cluster, &Event::Nothing).stopped_groups;
+        let is_needed = |member: &&Member| {
+            let id = NodeId(member.id);
+            cluster.groups.iter().any(|group| group.voters.contains(&id))
+                && predict(&cluster, &Event::NodesLost([(region, id)].into())).stopped_groups != stopped
+        };
+        self.members.iter().filter(is_needed).map(|member| member.node.as_str()).collect()
     }
 }
 

@@ -1,15 +1,18 @@
 //! Failovers in JSON: who decides on them, requests for them, and who would write a region's sessions after one.
 
 use super::{
+    LogoutRisk,
     areas::{staying, uncounted},
     control::name_of,
+    region_status::UNREACHABLE_AFTER_MS,
 };
 use serde::{Deserialize, Serialize};
 use sojourn_cluster::{control::Figures, pipeline::shard_report::SessionsByHome};
+use sojourn_consensus::peers::RemoteRoster;
 use sojourn_core::{
     RegionId,
-    control::{ControlState, Region, WayBack},
-    failover::heir_among,
+    control::ControlState,
+    forecast::{Cluster, Event, Forecast, predict},
 };
 
 /// Omitted settings are unchanged.
@@ -88,6 +91,12 @@ pub struct FailOverPlan {
     pub lease_ms: Option<u64>,
     /// Time since the region was last heard from.
     pub silent_ms: Option<u64>,
+    /// Whether the failover completes only with `force`, as long as the unreachable sites stay so.
+    #[serde(default)]
+    pub needs_force: bool,
+    /// Whether a new primary may lack acknowledged logouts after a failover with `force`. Null from nodes before version 0.7.
+    #[serde(default)]
+    pub force_may_undo_logouts: Option<bool>,
 }
 
 /// A home region that would get a new primary.
@@ -108,9 +117,6 @@ pub struct HandedOver {
     pub waits_for_area: Option<String>,
 }
 
-/// A region that was silent for longer than this is not counted on.
-const SILENT_MS_MAX: u64 = 15_000;
-
 impl FailOverPlan {
     /// The plan for the region `lost`, if those take part that answer now. `sessions` are those that `here` counts.
     pub fn of(
@@ -121,13 +127,21 @@ impl FailOverPlan {
         sessions: Option<&SessionsByHome>,
     ) -> Self {
         let silent_ms = |region: RegionId| figures.and_then(|figures| figures.silent_ms.get(&region).copied());
-        let answers = |region: RegionId| region != lost && silent_ms(region).is_none_or(|ms| ms <= SILENT_MS_MAX);
-        // Of two regions, the survivor takes its own sessions back first.
-        let may_remain = |other: &&Region| other.way_back == WayBack::Merge && answers(other.id);
-        let survivor = state.members().find(may_remain).filter(|_| state.members().count() == 2).map(|it| it.id);
+        let mut cluster = Cluster::of(state.clone());
+        cluster.down_sites = state.sites().filter(|site| silent_ms(*site) > Some(UNREACHABLE_AFTER_MS)).collect();
+        if let Some(figures) = figures.filter(|figures| !figures.voters.is_empty()) {
+            let node = |number: &_| Some((RemoteRoster::region_of(*number)?, RemoteRoster::node_of(*number)));
+            cluster.voters = figures.voters.iter().filter_map(node).collect();
+            cluster.down_nodes = figures.silent_voters.iter().filter_map(node).collect();
+        }
+        let planned = predict(&cluster, &Event::Failover(lost));
+        let forced = predict(&cluster, &Event::ForcedFailover { region: lost, from: here });
+        let heir = |forecast: &Forecast, home| forecast.homes.get(&home)?.primary.ok().filter(|heir| *heir != lost);
         let written = state.regions.values().filter(|home| home.holders().contains(&lost));
+        let needs_force =
+            written.clone().any(|home| heir(&planned, home.id).is_none() && heir(&forced, home.id).is_some());
         let homes = written.map(|home| {
-            let heir = heir_among(state, home, answers).or(survivor);
+            let heir = heir(&planned, home.id).or(heir(&forced, home.id));
             let is_closed = heir.is_some_and(|heir| !state.residency.is_same_area(home.id, heir));
             let waits = heir.is_none() && state.is_confined() && !state.is_only_holder(home.id);
             let sessions = sessions.filter(|_| uncounted(state, home.id, here).is_empty());
@@ -143,6 +157,11 @@ impl FailOverPlan {
             homes: homes.collect(),
             lease_ms: state.is_leased(lost).then_some(state.failover.lease_ms),
             silent_ms: silent_ms(lost),
+            needs_force,
+            force_may_undo_logouts: Some(
+                forced.homes.values().any(|home| home.may_undo_logouts)
+                    || state.namespaces.values().any(|it| LogoutRisk::of(&it.name, &it.policy).is_some()),
+            ),
         }
     }
 }
@@ -174,5 +193,7 @@ mod tests {
         assert_eq!(plan(Some(&figures(&[(0, 70_000)]))).homes, [home("eu")]);
         let without = plan(Some(&figures(&[(0, 70_000), (1, 60_000)])));
         assert_eq!((without.homes, without.silent_ms), (vec![home("apac")], Some(70_000)));
+        assert!(without.needs_force && !plan(None).needs_force, "without leases, only a running region can step down");
+        assert_eq!(without.force_may_undo_logouts, Some(true));
     }
 }

@@ -10,6 +10,7 @@ mod conflict;
 mod control;
 mod erasure;
 mod failover;
+mod forecast;
 mod home_choice;
 mod identity;
 mod incident;

@@ -143,7 +143,7 @@ pub struct Orphans {
 }
 
 /// After this time without a word, in ms, a region is shown as unreachable.
-const UNREACHABLE_AFTER_MS: u64 = 5_000;
+pub(super) const UNREACHABLE_AFTER_MS: u64 = 5_000;
 
 /// What the agreed phase of another region does not say.
 fn condition(region: &Region, here: RegionId, figures: Option<&Figures>) -> Option<&'static str> {

@@ -10,7 +10,8 @@
 //! Timeouts follow the distances between the regions (`distances`). If too many regions are lost to agree on anything,
 //! a person can have the others go on without them (`founding_anew`).
 
-pub(crate) mod cached_state;
+pub(crate) mod availability;
+mod cached_state;
 pub(crate) mod client;
 pub(crate) mod distances;
 mod failback;

@@ -35,10 +35,11 @@ pub(super) fn update_waiver(host: &Host, world: &ControlState, is_isolated: bool
         if serves != has_served {
             contact.note_recovering(now_ms);
             *router.isolation_ended.lock() = has_served.then(Instant::now);
-            tracing::warn!(
-                "this node {} serving in isolation, without a lease",
-                if serves { "starts" } else { "stops" }
-            );
+            if serves {
+                tracing::warn!("region is isolated: serving without a lease");
+            } else {
+                tracing::warn!("isolation mode ended: requests need a lease again");
+            }
         }
     }
     host.leases.waive(namespaces);

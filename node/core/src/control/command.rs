@@ -533,6 +533,15 @@ pub enum ControlRefusal {
 impl ControlRefusal {
     /// The message with the region's name in place of its number, which is all that nodes send each other.
     pub fn explain(&self, state: &ControlState) -> String {
+        if let Self::RegionNumberTaken { region, name } = self
+            && state.is_witness(*region)
+        {
+            return format!(
+                "id {} belongs to the witness {name}. If this is that witness, it has lost its data directory and must \
+                 not vote again: run `sojourn region retire {name}`, and add it under a new `region.name` and `region.id`",
+                region.0
+            );
+        }
         let (Self::NotActing { home: id, .. }
         | Self::Phase(id)
         | Self::NotAutomatic(id)

@@ -5,7 +5,7 @@ use crate::{control::Grantors, ids::NodeId};
 use std::collections::BTreeSet;
 
 /// Whether `some` include more than half of `all`.
-pub fn is_majority(some: &BTreeSet<NodeId>, all: &BTreeSet<NodeId>) -> bool {
+pub fn is_majority<T: Ord>(some: &BTreeSet<T>, all: &BTreeSet<T>) -> bool {
     2 * all.intersection(some).count() > all.len()
 }
 

@@ -12,6 +12,10 @@ use sojourn_admin::{
     operations,
 };
 use sojourn_consensus::raft::{BEHIND_ENTRIES_MAX, SILENT_MS_MAX};
+use sojourn_core::{
+    NodeId, RegionId,
+    forecast::{Cluster, Event, predict},
+};
 use std::time::{Duration, Instant, SystemTime};
 use tokio::time::sleep;
 
@@ -108,31 +112,37 @@ fn all_wait(status: &Status) -> bool {
     status.members.len() > 1 && !status.members.iter().any(|member| member.node != status.answered_by && stays(member))
 }
 
-/// Whether a group has a majority now, would have none without one of its voters, and could have one.
-fn is_decisive(voters: usize, missing: usize) -> bool {
-    missing > 0 && voters.saturating_sub(missing) == voters / 2 + 1
-}
+/// Fewer voters never have a quorum without each of them, so waiting would not help.
+const REDUNDANT_VOTERS_MIN: usize = 3;
 
 fn need_of_region(status: &Status) -> Option<String> {
-    let member = |replica: &Replica| status.members.iter().find(|member| member.node == replica.node);
-    let is_missing = |replica: &&Replica| {
+    let (mut cluster, region) = (Cluster::default(), RegionId::default());
+    status.add_to(&mut cluster, region);
+    let member = |node: &str| status.members.iter().find(|member| member.node == node);
+    let is_missing = |replica: &Replica| {
         let is_late = replica.behind_entries > Some(BEHIND_ENTRIES_MAX) || replica.silent_ms > Some(SILENT_MS_MAX);
-        is_late || member(replica).is_none_or(|member| member.state != "ready")
+        replica.node != status.answered_by && (is_late || member(&replica.node).is_none_or(|it| it.state != "ready"))
     };
-    let is_reserved = |replica: &&Replica| member(replica).is_some_and(|it| it.stop_intent == StopIntent::Reserved);
-    status.groups.iter().find_map(|group| {
-        let voters = || group.replicas.iter().filter(|replica| replica.votes);
-        let others = || voters().filter(|replica| replica.node != status.answered_by);
-        let gone =
-            Vec::from_iter(others().filter(|it| is_missing(it) || is_reserved(it)).map(|replica| &*replica.node));
-        let votes = voters().any(|replica| replica.node == status.answered_by);
-        // Reservations may be withdrawn, so they do not show that the quorum is lost anyway.
-        let is_needed =
-            (others().filter(is_missing).count()..=gone.len()).any(|gone| is_decisive(voters().count(), gone));
-        (votes && is_needed).then(|| {
-            format!("{} would lose quorum without it until {} is back", group_label(&group.group), gone.join(" or "))
-        })
-    })
+    for (group, reported) in cluster.groups.iter_mut().zip(&status.groups) {
+        let missing = reported.replicas.iter().filter(|replica| is_missing(replica));
+        group.lagging.extend(missing.filter_map(|replica| Some(NodeId(member(&replica.node)?.id))));
+    }
+    let this = NodeId(member(&status.answered_by)?.id);
+    let is_reserved = |it: &Member| it.stop_intent == StopIntent::Reserved && it.node != status.answered_by;
+    let leaving = status.members.iter().filter(|it| is_reserved(it)).map(|it| NodeId(it.id)).chain([this]);
+    // Reservations may be withdrawn, so they do not show that the quorum is lost anyway.
+    let now = predict(&cluster, &Event::Nothing).stopped_groups;
+    let after = predict(&cluster, &Event::NodesLost(leaving.map(|node| (region, node)).collect())).stopped_groups;
+    let needs_this = |position: &&usize| {
+        let voters = &cluster.groups[**position].voters;
+        voters.len() >= REDUNDANT_VOTERS_MIN && voters.contains(&this)
+    };
+    let group = &status.groups[*after.difference(&now).find(needs_this)?];
+    let gone =
+        group.replicas.iter().filter(|it| it.votes && (is_missing(it) || member(&it.node).is_some_and(is_reserved)));
+    let gone = Vec::from_iter(gone.map(|replica| &*replica.node)).join(" or ");
+    let label = if group.group == "system" { "the system group".to_owned() } else { group_label(&group.group) };
+    Some(format!("{label} of {} would lose quorum without {} until {gone} is back", status.region, status.answered_by))
 }
 
 /// `now` is the Unix time, if the node takes turns with others.
@@ -143,11 +153,23 @@ fn need_of_world(status: &Status, world: &Regions, now: Option<u64>) -> Option<S
 
 pub fn need_of_control_group(voters: &[Voter], (here, id): (&str, u64), now: Option<u64>) -> Option<String> {
     let is_this = |voter: &Voter| voter.region == here && voter.node == id;
-    voters.iter().find(|voter| is_this(voter))?;
+    let this = voters.iter().position(is_this)?;
     let missing: Vec<String> =
         voters.iter().filter(|voter| voter.silent && !is_this(voter)).map(Voter::label).collect();
-    if is_decisive(voters.len(), missing.len()) {
-        return Some(format!("the control group would lose quorum without it until {} is back", missing.join(" or ")));
+    let node = |position: usize| (RegionId::default(), NodeId(position as u64));
+    let silent = (0..voters.len()).filter(|at| voters[*at].silent && !is_this(&voters[*at]));
+    let cluster = Cluster {
+        voters: (0..voters.len()).map(node).collect(),
+        down_nodes: silent.map(node).collect(),
+        ..Cluster::default()
+    };
+    let has_quorum = |event| predict(&cluster, &event).has_control_quorum;
+    if voters.len() >= REDUNDANT_VOTERS_MIN
+        && has_quorum(Event::Nothing)
+        && !has_quorum(Event::NodesLost([node(this)].into()))
+    {
+        let (this, missing) = (voters[this].label(), missing.join(" or "));
+        return Some(format!("the control group would lose quorum without {this} until {missing} is back"));
     }
     let mut regions: Vec<&str> = voters.iter().map(|voter| &*voter.region).collect();
     regions.dedup();
@@ -165,7 +187,12 @@ mod tests {
 
     #[test]
     fn only_who_makes_the_majority_is_needed() {
-        let needed = |voters| (0..voters).filter(|missing| is_decisive(voters, *missing)).collect::<Vec<_>>();
+        let is_needed = |count: u64, missing: u64| {
+            let voter =
+                |node| Voter { region: "na".to_owned(), node, name: None, silent: (1..=missing).contains(&node) };
+            need_of_control_group(&Vec::from_iter((0..count).map(voter)), ("na", 0), None).is_some()
+        };
+        let needed = |voters| (0..voters).filter(|missing| is_needed(voters, *missing)).collect::<Vec<_>>();
         assert_eq!([1, 2, 3, 4, 5].map(needed), [vec![], vec![], vec![1], vec![1], vec![2]]);
     }
 

@@ -222,7 +222,7 @@ mod tests {
     fn people_read_what_to_do_and_what_is_well() {
         let text = shown(Form::Table, &unwell());
         let expected = "\
-warning   na-1 is unreachable. Until it recovers, quorum depends on na-0 and na-2.
+warning   na-1 is unreachable. Until it recovers, quorum depends on na-0 and na-2. Do not stop or restart them.
           ssh 10.0.0.2 sudo systemctl start sojourn
 
 Runbooks: docs/runbooks/nodes.md
@@ -248,7 +248,7 @@ Survives the loss of
         let json: serde_json::Value = serde_json::from_str(&shown(Form::Json, &unwell())).expect("JSON");
         assert_eq!((&json["state"], &json["findings"][0]["topic"]), (&"warning".into(), &"nodes".into()));
         let nagios = shown(Form::Nagios, &unwell());
-        let first = "SOJOURN WARNING - na-1 is unreachable. Until it recovers, quorum depends on na-0 and na-2. | \
+        let first = "SOJOURN WARNING - na-1 is unreachable. Until it recovers, quorum depends on na-0 and na-2. Do not stop or restart them. | \
                      critical=0 warning=1\n";
         assert!(nagios.starts_with(first), "{nagios}");
         assert!(shown(Form::Nagios, &Seen::default()).starts_with("SOJOURN UNKNOWN - no region "));

@@ -115,7 +115,8 @@ fn lines(mut page: Conflicts) -> String {
 fn row(now: u64, conflict: &Conflict) -> Vec<String> {
     let Conflict { at, namespace, session, home, epoch: _, kept, differs, mine, theirs } = conflict;
     let theirs_user = theirs.as_ref().and_then(|theirs| theirs.user.clone());
-    let mut names = differs.iter().take(NAMES_SHOWN_MAX).cloned().collect::<Vec<_>>().join(", ");
+    let mut names =
+        Vec::from_iter(differs.iter().take(NAMES_SHOWN_MAX).map(|name| difference(conflict, name))).join(", ");
     if differs.len() > NAMES_SHOWN_MAX {
         names.push_str(&format!(" and {} more", differs.len() - NAMES_SHOWN_MAX));
     }
@@ -132,6 +133,19 @@ fn row(now: u64, conflict: &Conflict) -> Vec<String> {
         },
         if names.is_empty() { "-".to_owned() } else { names },
     ]
+}
+
+/// An entry of [`Conflict::differs`] in words. Any other is the name of one of the session's fields.
+fn difference(Conflict { mine, theirs, .. }: &Conflict, name: &str) -> String {
+    match (name, theirs) {
+        ("session", None) => "missing on one side".to_owned(),
+        ("session", Some(theirs)) if mine.created_at != theirs.created_at || mine.home != theirs.home => {
+            "created separately".to_owned()
+        }
+        ("life", Some(theirs)) if mine.life != theirs.life => format!("{} against {}", mine.life, theirs.life),
+        ("kind", Some(theirs)) if mine.kind != theirs.kind => format!("{} against {}", mine.kind, theirs.kind),
+        _ => name.to_owned(),
+    }
 }
 
 #[cfg(test)]
@@ -167,6 +181,14 @@ mod tests {
              More entries exist: raise --limit, or use 0 for all.\n"
         );
         assert_eq!(lines(Conflicts { conflicts: Vec::new(), now: 1, next: None }), "No conflicts.\n");
+    }
+
+    #[test]
+    fn differences_are_in_words_and_fields_keep_their_names() {
+        let side = |life: &str, created_at| Side { life: life.to_owned(), created_at, ..Side::default() };
+        let both = Conflict { mine: side("live", 1), theirs: Some(side("destroyed", 2)), ..conflict(1, "theirs", &[]) };
+        let shown = ["session", "life", "kind"].map(|name| difference(&both, name));
+        assert_eq!(shown, ["created separately", "live against destroyed", "kind"]);
     }
 
     #[test]

@@ -161,7 +161,7 @@ fn lost_with(status: &Regions, name: &str) -> String {
 
 /// What a failover does, in sentences.
 fn foreseen(name: &str, force: bool, plan: &FailOverPlan) -> String {
-    let FailOverPlan { homes, lease_ms, silent_ms } = plan;
+    let FailOverPlan { homes, lease_ms, silent_ms, needs_force, force_may_undo_logouts } = plan;
     if homes.is_empty() {
         let forced = "Any failover in progress will go on without it. Writes and logouts that only it has may be missing \
                       until it is back.\n";
@@ -207,7 +207,20 @@ fn foreseen(name: &str, force: bool, plan: &FailOverPlan) -> String {
     if let Some(ms) = silent_ms.filter(|ms| *ms > 1_000) {
         text.push_str(&format!("The last contact with {name} was {} ago.\n", about(ms)));
     }
-    text + &format!("The most recent writes in {name} may be missing until it is back.\n")
+    text.push_str(&format!("The most recent writes in {name} may be missing until it is back.\n"));
+    if force && *force_may_undo_logouts != Some(false) {
+        text.push_str(&format!(
+            "This can undo logouts: sessions that were ended in {name} may be valid again until it is back. If it is \
+             lost for good, revoke the users who must stay logged out.\n"
+        ));
+    }
+    if !force && *needs_force {
+        text.push_str(
+            "This failover cannot complete while sites are unreachable. Bring them back, or see what --force would do \
+             with --force --dry-run.\n",
+        );
+    }
+    text
 }
 
 /// What it means that regions go on although too few of them answer to agree on anything.
@@ -283,7 +296,7 @@ mod tests {
             sessions: Some(42),
             ..HandedOver::default()
         }];
-        let plan = FailOverPlan { homes, lease_ms: Some(10_000), silent_ms: Some(60_000) };
+        let plan = FailOverPlan { homes, lease_ms: Some(10_000), silent_ms: Some(60_000), ..FailOverPlan::default() };
         let expected = "\
 eu will become primary for the sessions of na (42).
 The sessions cannot be written until its lease expires, for at most 10s.
@@ -292,6 +305,11 @@ The most recent writes in na may be missing until it is back.
 ";
         assert_eq!(foreseen("na", false, &plan), expected);
         assert!(foreseen("na", true, &plan).contains("The failover will not wait for na."));
+        for (force_may_undo_logouts, warns) in [(Some(true), true), (Some(false), false), (None, true)] {
+            let plan = FailOverPlan { force_may_undo_logouts, needs_force: true, ..plan.clone() };
+            assert_eq!(foreseen("na", true, &plan).contains("can undo logouts"), warns);
+            assert!(foreseen("na", false, &plan).contains("cannot complete"));
+        }
         assert_eq!(foreseen("na", false, &FailOverPlan::default()), "na is not primary for any sessions.\n");
         assert!(foreseen("na", true, &FailOverPlan::default()).contains("in progress will go on without it"));
     }

@@ -13,7 +13,7 @@ pub async fn fetch(client: &Client) -> anyhow::Result<Vec<Incident>> {
 
 pub fn page(history: &[Incident]) -> String {
     if history.is_empty() {
-        return "No failover is on record. The history begins with data format 14.\n".to_owned();
+        return "No failover is on record.\n".to_owned();
     }
     let columns =
         ["FAILED OVER", "REGION", "CAUSE", "SUCCESSOR", ">LOSS WINDOW", ">RECOVERED", ">CONFLICTS", "FAILED BACK"];

@@ -11,7 +11,12 @@ use sojourn_admin::{
     api::{LossPolicy, Regions},
     operations,
 };
+use sojourn_core::{
+    control::FailoverMode,
+    forecast::{Cluster, Event, Outage, predict},
+};
 use sojourn_gateway::notation::{parse_duration, show_duration};
+use std::collections::BTreeSet;
 
 /// The arguments of `policy`.
 #[derive(Debug, Args)]
@@ -76,8 +81,8 @@ pub fn foreseen(
              over after that time.\n"
         ),
         ("automatic", false) => format!(
-            "A lost region will fail over automatically. A partitioned region stops serving after {lease}, including \
-             reads.\n"
+            "{} A partitioned region stops serving after {lease}, including reads.\n",
+            automatic_failover(now, keep_serving.unwrap_or(now.keep_serving))
         ),
         (_, true) => String::new(),
         (_, false) => "A partitioned region will keep serving. A lost region does not fail over until an operator \
@@ -104,10 +109,39 @@ pub fn foreseen(
     if text.is_empty() { "These settings are already in effect.\n".to_owned() } else { text }
 }
 
+/// What the loss of a region would do under automatic failover.
+fn automatic_failover(now: &Regions, keeps_serving: bool) -> &'static str {
+    let mut cluster = Cluster::of(now.to_cluster().metadata).with_failover(FailoverMode::Automatic);
+    cluster.metadata.failover.serves_in_isolation = keeps_serving;
+    let losses = cluster.metadata.members().map(|region| predict(&cluster, &Event::SiteLost(region.id)));
+    let outages = BTreeSet::from_iter(losses.flat_map(|it| Vec::from_iter(it.outages().map(|(_, why)| why))));
+    match (outages.contains(&Outage::TooFewSites), outages.contains(&Outage::NoLease)) {
+        (true, true) => {
+            "Warning: automatic failover needs three regions or a witness. With two regions, the loss of either stops \
+             both. Add a witness with `sojourn region add --witness` instead."
+        }
+        (true, false) => {
+            "Warning: automatic failover needs three regions or a witness, so a lost region will not fail over."
+        }
+        (false, _) if outages.is_empty() => "A lost region will fail over automatically.",
+        (false, _) => "Once all regions are back and have caught up, a lost region will fail over automatically.",
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use sojourn_core::RegionId;
+
+    #[test]
+    fn automatic_failover_is_promised_only_to_three_sites() {
+        let mut now = crate::health::healthy::world().regions.remove(0).world.expect("known");
+        now.failover = "operator".to_owned();
+        let automatic = LossPolicy { failover: Some("automatic".to_owned()), ..LossPolicy::default() };
+        assert!(foreseen(&now, &automatic).starts_with("A lost region will fail over automatically."));
+        now.regions.truncate(2);
+        assert!(foreseen(&now, &automatic).contains("the loss of either stops both"));
+    }
 
     #[test]
     fn a_change_is_said_with_what_it_means() {

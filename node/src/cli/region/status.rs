@@ -249,7 +249,7 @@ fn missing(cuts: &[Cut]) -> Vec<String> {
         let entries = if *entries == 0 { String::new() } else { format!(" (log entries: at least {entries})") };
         let (before, after) = match *ms {
             0 => ("no writes to ", format!("are missing; {at} has them all")),
-            EVER_MS.. => ("", "never replicated a write; any write just before the failure is missing".to_owned()),
+            EVER_MS.. => ("no write to ", "had been replicated; data is missing only if there were writes".to_owned()),
             ms if *silent_ms > 0 => (
                 "writes to ",
                 format!(
@@ -389,10 +389,10 @@ The conflict log has 2 entries: see `sojourn region conflicts`
             .map(|(region, shard, ms)| cut(region, shard, ms));
         status.regions[0].cut = cuts.into();
         let text = regions(&status);
-        let missing = "any write just before the failure is missing";
+        let missing = "data is missing only if there were writes";
         let expected = format!(
-            "na: shard 1 of apac never replicated a write; {missing}\n\
-             na: shards 1, 2 of na never replicated a write; {missing}\n\
+            "na: no write to shard 1 of apac had been replicated; {missing}\n\
+             na: no write to shards 1, 2 of na had been replicated; {missing}\n\
              na: writes to shards 0, 3 of na in the last 2s before the failover may be missing; eu is the most up to \
              date\n"
         );

@@ -63,10 +63,11 @@ export const failOver = (region) =>
     title: `Fail over ${region}?`,
     verb: `Fail over ${region}`,
     async explain() {
-      const { homes } = await ask("regions/failover/plan", { region }).catch(() => ({ homes: [] }));
+      const { homes, needs_force } = await ask("regions/failover/plan", { region }).catch(() => ({ homes: [] }));
       const closed = homes.filter(({ closed }) => closed.length > 0);
       return [
         `Other regions become primary for the sessions of ${region}, and ${region} is fenced.`,
+        ...(needs_force ? [`This cannot complete while sites are unreachable. See: sojourn region failover ${region} --force --dry-run`] : []),
         ...closed.map((home) => `Sessions in ${list(home.closed)} are pinned to the area of ${home.region} and are unavailable until it returns.`),
         `Writes that ${region} has not replicated, including logouts, are missing until it returns. If it never returns, they are lost.`,
       ];

@@ -16,11 +16,14 @@ const SHOWN_MAX = 5;
  * @property {boolean} over
  */
 
+/** @param {number} ms */
+export const lossWindow = (ms) => (ms > 0 ? span(Math.ceil(ms / 1000) * 1000) : "none");
+
 /** @param {Incident} incident */
 function describe({ region, at_ms, cause, successors, loss_window_ms, reconciled, over }) {
   return [
     `${date(at_ms)}, ${time(at_ms)}: ${region} failed over${successors.length > 0 ? ` to ${list(successors)}` : ""} (${cause}).`,
-    loss_window_ms !== null && `Data-loss window: ${loss_window_ms > 0 ? span(Math.ceil(loss_window_ms / 1000) * 1000) : "none"}.`,
+    loss_window_ms !== null && `Data-loss window: ${lossWindow(loss_window_ms)}.`,
     reconciled && `${many(reconciled.journaled, "session")} in conflict.`,
     over ? "Failed back." : "Not failed back.",
   ].filter(Boolean).join(" ");

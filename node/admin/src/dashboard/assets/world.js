@@ -4,7 +4,7 @@ import { drainRegion, failBack, failOver, undrainRegion } from "./actions.js";
 import { h } from "./dom.js";
 import { count, latency, many, named, rate, span } from "./format.js";
 import { isUnreachable, regionStatus, worstFirst } from "./health.js";
-import { incidents } from "./incidents.js";
+import { incidents, lossWindow } from "./incidents.js";
 import { COLUMNS, LAND, ROWS, place } from "./land.js";
 import { Table } from "./table.js";
 
@@ -27,11 +27,14 @@ const UNBOUNDED_MS = 20 * 365 * 86_400_000;
 /**
  * The period from which a lost region's writes may be missing. Until a failover has measured it, the replication lag bounds it.
  * @param {{ region: string, away: boolean, diverged: boolean, silent_ms?: number, cut?: { ms: number }[] }} row
- * @param {{ lags_ms: Record<string, number> }} picture
+ * @param {{ lags_ms: Record<string, number>, world: { history?: { region: string, over: boolean, loss_window_ms?: number | null }[] } }} picture
  * @returns {string | null}
  */
-function dataLossWindow(row, { lags_ms }) {
+function dataLossWindow(row, { lags_ms, world }) {
   if (!row.away && !row.diverged && !isUnreachable(row)) return null;
+  // The history leaves out the silence before the failover, in which a lost region wrote nothing.
+  const recorded = world.history?.find(({ region, over }) => region === row.region && !over)?.loss_window_ms;
+  if (typeof recorded === "number") return recorded > 0 ? `up to ${lossWindow(recorded)}` : "none";
   const ms = (row.away || row.diverged) && row.cut?.length ? Math.max(...row.cut.map((shard) => shard.ms)) : lags_ms[row.region];
   if (ms === undefined || ms >= UNBOUNDED_MS) return "unknown";
   return ms === 0 ? "none" : `up to ${latency(ms)}`;

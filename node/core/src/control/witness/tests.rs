@@ -81,7 +81,9 @@ fn a_witness_joins_only_two_regions_in_its_role_and_with_its_disk() {
     }
     let mut state = witnessed();
     done(&mut state, admit(WITNESS, "w", true));
-    assert!(matches!(refused(&mut state, join_witness(10)), ControlRefusal::RegionNumberTaken { .. }));
+    let taken = refused(&mut state, join_witness(10));
+    assert!(matches!(taken, ControlRefusal::RegionNumberTaken { .. }));
+    assert!(taken.explain(&state).contains("has lost its data directory"));
     assert_eq!(refused(&mut state, admit(APAC, "apac", false)), WitnessRefusal::Exists("w".into()).into());
 }
 
