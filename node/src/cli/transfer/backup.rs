@@ -4,6 +4,7 @@ use super::{
     QuietArgs,
     archive::{Block, Reader, Totals, Writer, is_sealed, stays},
     count, export_all, location,
+    outages::Outages,
     overwrite::OverwriteGuard,
     progress::Progress,
     repeated, tell_of_areas,
@@ -96,9 +97,10 @@ async fn back_up(
     let file = location::create(path, pinned.map_or("cluster", |area| &area.name), head.at, keep, guard)?;
     let mut archive = Writer::new(file, head)?;
     let (mut progress, mut done) = (Progress::new(quiet), 0);
+    let mut outages = Outages::find(client).await;
     let (mut staying, mut own) = (Vec::new(), None);
     for (name, sealed) in &names {
-        let of_area = export_all(client, name, (*sealed, area.clone()), None, |sessions, homes| {
+        let of_area = export_all(client, name, (*sealed, area.clone()), None, Some(&mut outages), |sessions, homes| {
             let number = sessions.len() as u64;
             if number > 0 {
                 archive.write(&Block::Sessions { namespace: name.clone(), sealed: *sealed, sessions, homes })?;
@@ -124,13 +126,14 @@ async fn back_up(
     }
     let (file, Totals { sessions, .. }) = archive.end()?;
     let (name, bytes) = file.finish()?;
-    let took = progress.finish();
+    let took = progress.finish(sessions);
     quiet.say(&format!(
         "Backed up {} from {} {took}: {} in {name}.\n",
         counted(sessions, "session"),
         counted(names.len() as u64, "namespace"),
         about_bytes(bytes)
     ));
+    output::say(&outages.warnings());
     if let (Some(own), None) = (&own, area) {
         tell_of_areas(&staying.join(", "), own, "backup FILE");
     }

@@ -50,7 +50,7 @@ pub async fn run(args: ExportArgs) -> anyhow::Result<()> {
     tell_of_moves(&client, |name| name == namespace).await;
     let mut file = to.as_deref().map(PrivateFile::create).transpose()?;
     let (mut progress, mut exported) = (Progress::new(quiet), 0);
-    let staying = export_all(&client, &namespace, (false, area.clone()), user.clone(), |sessions, _homes| {
+    let staying = export_all(&client, &namespace, (false, area.clone()), user.clone(), None, |sessions, _homes| {
         let lines = lines(&sessions)?;
         match &mut file {
             Some(file) => file.write_all(&lines)?,
@@ -63,7 +63,11 @@ pub async fn run(args: ExportArgs) -> anyhow::Result<()> {
     .await?;
     file.map(PrivateFile::finish).transpose()?;
     let of_area = staying.as_ref().map(|area| format!(" in {}", area.name)).unwrap_or_default();
-    quiet.say(&format!("Exported {} of {namespace}{of_area} {}.\n", counted(exported, "session"), progress.finish()));
+    quiet.say(&format!(
+        "Exported {} of {namespace}{of_area} {}.\n",
+        counted(exported, "session"),
+        progress.finish(exported)
+    ));
     if let (Some(staying), None) = (&staying, area) {
         let of_user = user.map(|user| format!(" --user {}", word(&user))).unwrap_or_default();
         tell_of_areas(&namespace, staying, &format!("export -n {namespace}{of_user}"));

@@ -79,7 +79,7 @@ pub async fn run(args: ImportArgs) -> anyhow::Result<()> {
         Ok(())
     })
     .await?;
-    let took = progress.finish();
+    let took = progress.finish(tally.written);
     quiet.say(&format!("Imported {} into {namespace} {took}.\n{}", counted(tally.written, "session"), tally.summary()));
     match tally.rejected() + tally.over() {
         0 => Ok(()),

@@ -9,6 +9,7 @@ pub mod export;
 pub mod import;
 mod lines;
 pub mod location;
+mod outages;
 mod overwrite;
 mod private_file;
 mod progress;
@@ -24,6 +25,7 @@ use super::{
     output,
 };
 use futures::{StreamExt, TryStreamExt, stream};
+use outages::Outages;
 use sojourn_admin::{
     api::{
         AreaOfNode, ExportSessions, ExportedSessions, ImportSessions, Imported, MigrationList, PortableSession, Which,
@@ -110,19 +112,32 @@ async fn count(client: &Client, namespace: &str) -> anyhow::Result<u64> {
 }
 
 /// Hands over the sessions of a namespace or user, page by page, with `sealed` as they are stored. The node has to be in `area`, if one is
-/// given. Returns the area of the sessions if they stay in it.
+/// given. With `outages`, sessions that have no primary are read from replicas. Returns the area of the sessions if they stay in it.
 async fn export_all(
     client: &Client,
     namespace: &str,
     (sealed, area): (bool, Option<String>),
     user: Option<String>,
+    mut outages: Option<&mut Outages>,
     mut take: impl FnMut(Vec<PortableSession>, Vec<String>) -> anyhow::Result<()>,
 ) -> anyhow::Result<Option<AreaOfNode>> {
-    let mut request = ExportSessions { namespace: namespace.to_owned(), limit: None, from: None, sealed, area, user };
+    let mut request = ExportSessions {
+        namespace: namespace.to_owned(),
+        limit: None,
+        from: None,
+        sealed,
+        area,
+        user,
+        replicas_of: Vec::new(),
+    };
     let mut staying = None;
     loop {
-        let ExportedSessions { mut sessions, homes, indexing, next, area } =
-            repeated(async || client.call(operations::export_sessions(&request)).await).await?;
+        let page = async || match &outages {
+            Some(outages) => outages.export(client, &request).await,
+            None => client.call(operations::export_sessions(&request)).await,
+        };
+        let ExportedSessions { mut sessions, homes, indexing, next, area, omitted } = repeated(page).await?;
+        outages.iter_mut().for_each(|outages| outages.omitted += omitted.unwrap_or(0));
         for region in indexing {
             output::say(&format!("Warning: {region} is still indexing sessions by user, so some may be missing.\n"));
         }

@@ -37,13 +37,13 @@ impl Progress {
         }
     }
 
-    /// Removes the line, and returns how long the run took and how fast it was.
-    pub fn finish(&self) -> String {
+    /// Removes the line, and returns how long the run took and the rate of the `sessions` that it reports.
+    pub fn finish(&self, sessions: u64) -> String {
         if self.is_shown {
             self.quiet.say(OVERWRITE);
         }
         let took = self.began.elapsed();
-        format!("in {:.1} s ({}/s)", took.as_secs_f64(), rate(self.sessions, took))
+        format!("in {:.1} s ({}/s)", took.as_secs_f64(), rate(sessions, took))
     }
 }
 

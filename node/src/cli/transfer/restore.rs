@@ -116,8 +116,12 @@ pub async fn run(args: RestoreArgs) -> anyhow::Result<()> {
         Ok(())
     })
     .await?;
-    let mut summary =
-        format!("Restored {} {}.\n{}", counted(tally.written, "session"), progress.finish(), tally.summary());
+    let mut summary = format!(
+        "Restored {} {}.\n{}",
+        counted(tally.written, "session"),
+        progress.finish(tally.written),
+        tally.summary()
+    );
     if left_out > 0 {
         summary.push_str(&format!("  {left_out} skipped: the user was logged out during the backup\n"));
     }

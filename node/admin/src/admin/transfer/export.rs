@@ -14,7 +14,7 @@ use sojourn_cluster::{
     cleanup::user_index::indexing_regions,
 };
 use sojourn_core::{
-    Answer, Key, NamespaceId, Projection, Query,
+    Answer, Key, NamespaceId, Projection, Query, View,
     query::{Cursor, Filter, Line},
 };
 
@@ -28,7 +28,7 @@ const PAGE_BYTES: u64 = 1 << 20;
 const LOOKED_MAX: u64 = 50_000;
 
 pub async fn export(node: Node, Body(body): Body<ExportSessions>) -> Result<Json<ExportedSessions>, HttpError> {
-    let ExportSessions { namespace, limit, from, sealed, area, user } = body;
+    let ExportSessions { namespace, limit, from, sealed, area, user, replicas_of } = body;
     let namespace = node.namespace(&namespace)?;
     let area = areas::of_export(&node, &namespace, area.as_deref())?;
     let limit = limit.unwrap_or(LIMIT_MAX).clamp(1, LIMIT_MAX);
@@ -61,7 +61,7 @@ pub async fn export(node: Node, Body(body): Body<ExportSessions>) -> Result<Json
         }
     }
     let backend: &dyn Backend = if sealed { &node.admin.store } else { &*node.backend };
-    let (mut sessions, mut looked) = (Vec::new(), 0);
+    let (mut sessions, mut looked, mut omitted) = (Vec::new(), 0, 0);
     while let Some(from) = next.filter(|_| sessions.is_empty() && looked < LOOKED_MAX) {
         let run = node.backend.region().slots.run_of(from.slot);
         let scanned = asking::scan_run(&*node.backend, run, (namespace.id, filter.clone()), from, limit);
@@ -69,11 +69,26 @@ pub async fn export(node: Node, Body(body): Body<ExportSessions>) -> Result<Json
         let count = page_length(namespace.id, &lines);
         next = lines.get(count).and_then(|line| position(namespace.id, line)).or(after);
         lines.truncate(count);
+        let (unavailable, lines) =
+            lines.into_iter().partition(|line| replicas_of.contains(&node.region_name(line.view.home)));
         sessions = read(&node, backend, namespace.id, lines).await?;
+        for line in unavailable {
+            match read_replica(&node, backend, namespace.id, &line).await? {
+                Some(session) => sessions.push((session, node.region_name(line.view.home))),
+                None => omitted += 1,
+            }
+        }
         looked += limit;
     }
     let (sessions, homes) = sessions.into_iter().unzip();
-    Ok(Json(ExportedSessions { sessions, homes, indexing, next: next.map(Cursor::to_number), area }))
+    Ok(Json(ExportedSessions {
+        omitted: (omitted > 0).then_some(omitted),
+        sessions,
+        homes,
+        indexing,
+        next: next.map(Cursor::to_number),
+        area,
+    }))
 }
 
 /// Clients retry a page after a 409, the usual status of a refusal.
@@ -128,10 +143,38 @@ async fn read(
     Ok(sessions)
 }
 
+/// Reads a session without its primary: from this node's replica if that has what the leader has listed, or else from the leader, which
+/// needs a lease for that.
+async fn read_replica(
+    node: &Node,
+    backend: &dyn Backend,
+    namespace: NamespaceId,
+    line: &Line,
+) -> Result<Option<PortableSession>, HttpError> {
+    let (key, region) = (Key::new(namespace, &line.id)?, node.backend.region());
+    let portable = |view: &View| PortableSession::of(&line.id, view, region.world);
+    let get = Query::Get { key: key.clone(), projection: Projection::Whole };
+    if let Some(replica) = node.admin.host.sessions(region.slots.shard(key.slot()))
+        && let Ok((Answer::Record(Some(mut view)), _)) = replica.query(node.backend.now_ms(), &get).await
+        && (view.incarnation, view.version) >= (line.view.incarnation, line.view.version)
+    {
+        view.fields = backend.opened(&key, view.kind, std::mem::take(&mut view.fields))?;
+        return Ok(Some(portable(&view)));
+    }
+    // It would wait for the lease, and then fail.
+    if node.backend.connectivity().is_cut_off() {
+        return Ok(None);
+    }
+    match backend.read_one(None, Query::GetCopy { key, projection: Projection::Whole }).await? {
+        Answer::Record(view) | Answer::Seen { view, .. } => Ok(view.as_deref().map(portable)),
+        _ => Err(other_version()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sojourn_core::{Kind, View};
+    use sojourn_core::Kind;
 
     fn line(id: &str, bytes: u64) -> Line {
         let view = View { kind: Kind::String, field_count: 1, bytes, ..View::default() };

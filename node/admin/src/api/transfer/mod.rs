@@ -34,6 +34,10 @@ pub struct ExportSessions {
     /// Only the sessions of this user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
+    /// Home regions whose sessions are read from this region's replicas, without a lease or their primary. These may lack recent writes
+    /// and logouts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replicas_of: Vec<String>,
 }
 
 /// The area of the answering node.
@@ -73,6 +77,10 @@ impl AreaOfNode {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ExportPage"))]
 pub struct ExportedSessions {
+    /// With `replicas_of`: how many sessions are left out because the answering node has no current replica of them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "u64"))]
+    pub omitted: Option<u64>,
     /// The sessions of this page.
     pub sessions: Vec<PortableSession>,
     /// The home region of each session, in the same order.
