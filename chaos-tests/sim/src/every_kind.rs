@@ -240,6 +240,7 @@ mod tests {
             let (regions, losses, areas, plant, stress) = (kind.regions, kind.losses, kind.areas, None, None);
             Plan {
                 availability: kind.workload == Workload::Availability,
+                forecasts: false,
                 fault: None,
                 seed,
                 nodes,

@@ -8,7 +8,7 @@
 //! `regions` runs several of them as one world, `seat` says which one a region is. `runner` plays many seeds, `every_kind` and `soak`
 //! those of all kinds of worlds, `prove` those in which one of the `bugs` is planted. Start at [`run_seed`].
 //!
-//! `availability` has runs of its own, which check that users are served.
+//! `availability` has runs of its own, which check that users are served. Those of `forecasts` check what operators are promised.
 
 mod asking;
 mod availability;
@@ -21,6 +21,7 @@ mod every_kind;
 mod exemptions;
 mod faults;
 mod follower;
+mod forecasts;
 mod ledger;
 mod operator;
 mod oracles;
@@ -127,6 +128,7 @@ pub fn run_seed(plan: &Plan) -> std::io::Result<Report> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build()?;
     let mut report = runtime.block_on(async {
         match plan.regions {
+            _ if plan.forecasts => forecasts::play(plan).await,
             _ if plan.availability => availability::play(plan).await,
             1 => play(plan).await,
             _ => regions::play(plan).await,

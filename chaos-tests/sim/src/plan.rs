@@ -60,6 +60,8 @@ pub struct Plan {
     pub print: bool,
     /// Whether it is a run of the availability oracle, which draws its own cluster and workload.
     pub availability: bool,
+    /// Whether such a run checks forecasts instead.
+    pub forecasts: bool,
     /// Overrides the fault that such a run draws.
     pub fault: Option<Fault>,
 }
@@ -152,7 +154,7 @@ impl Plan {
 
     /// Whether an operator changes who is in the region while all goes on.
     pub fn operated(&self) -> bool {
-        self.regions == 1 && (self.seed.is_multiple_of(3) || self.moves_slots())
+        self.regions == 1 && !self.forecasts && (self.seed.is_multiple_of(3) || self.moves_slots())
     }
 
     /// Whether the run is drawn freely, and not set up for a scenario, a bug or the availability oracle.
@@ -162,11 +164,14 @@ impl Plan {
 
     /// Whether nodes are in three zones. A region that is alone then loses one for a while.
     pub fn has_zones(&self) -> bool {
-        self.is_unscripted() && self.draws("zones", 1, 2)
+        (self.is_unscripted() || self.forecasts) && self.draws("zones", 1, 2)
     }
 
     /// Whether two regions have a witness, and so fail over automatically. Its number follows theirs.
     pub fn has_witness(&self) -> bool {
+        if self.forecasts {
+            return self.regions == 2 && self.draws("witness", 3, 5);
+        }
         self.regions == 2 && self.losses && self.is_unscripted() && self.draws("witness", 4, 5)
     }
 
@@ -348,9 +353,13 @@ impl fmt::Display for Plan {
             stress,
             print: _,
             availability,
+            forecasts,
             fault,
         } = self;
         write!(f, "cargo sim --seed {seed} ")?;
+        if *forecasts {
+            return f.write_str("--forecasts");
+        }
         if *availability {
             f.write_str("--availability")?;
             fault.map_or(Ok(()), |fault| write!(f, " --fault {fault}"))?;

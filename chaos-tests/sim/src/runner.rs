@@ -88,7 +88,10 @@ pub struct SimArgs {
     /// Checks that users are served: three regions, Redis clients that never retry, and one fault or none.
     #[arg(long, conflicts_with_all = ["regions", "losses", "nodes", "stress", "seconds"])]
     pub(super) availability: bool,
-    /// The fault of these runs. By default each seed draws one.
+    /// Checks forecasts in one to three regions: predicts the outcome of a loss, injects it, and compares.
+    #[arg(long, conflicts_with_all = ["availability", "regions", "losses", "nodes", "stress", "seconds", "plant", "prove"])]
+    forecasts: bool,
+    /// The fault of availability runs. By default each seed draws one.
     #[arg(long, requires = "availability")]
     fault: Option<availability::Fault>,
     /// How long faults go on in each run, in seconds of virtual time.
@@ -124,7 +127,9 @@ impl SimArgs {
         let nodes = self.nodes.unwrap_or(if seed.is_multiple_of(8) { 5 } else { 3 });
         let faults = Duration::from_secs(self.seconds);
         let several = if plan::needs_five(stress) { REGIONS_MAX } else { self.regions };
-        let regions = if self.availability {
+        let regions = if self.forecasts {
+            [1, 2, 2, 3, 3][(seed % 5) as usize]
+        } else if self.availability {
             3
         } else if self.regions > 1 {
             several
@@ -147,7 +152,8 @@ impl SimArgs {
             plant,
             stress,
             print: self.trace,
-            availability: self.availability,
+            availability: self.availability || self.forecasts,
+            forecasts: self.forecasts,
             fault: self.fault,
         };
         let regions = if plan.scene() == Some(Scene::TwoRegions) { 2 } else { regions };
@@ -450,7 +456,7 @@ fn demand(args: &SimArgs, coverage: &Coverage, runs: u64) -> anyhow::Result<()> 
         Stage::Areas => (&DEMANDED_OF_AREAS[..], &[][..], RUNS_OF_LOSSES_DEMANDED),
         Stage::World => (&DEMANDED_OF_WORLDS[..], &[][..], RUNS_DEMANDED),
     };
-    if runs < runs_min || args.availability {
+    if runs < runs_min || args.availability || args.forecasts {
         return Ok(());
     }
     // A third of the runs play a scene and meet few other faults.
