@@ -17,7 +17,7 @@ use futures::future::join_all;
 use sojourn_core::{
     Bug,
     control::{ControlState, FailoverMode, Grant},
-    lease::renewal_ms,
+    lease::{RECONNECT_WAIT_MS, renewal_ms},
 };
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
@@ -37,6 +37,9 @@ const PATIENCE: Duration = Duration::from_secs(3);
 
 /// How long one that needs leases waits for its first before it says that it is ready: it asks for revocations before.
 const FIRST_LEASE_WITHIN: Duration = Duration::from_secs(6);
+
+/// The same if it may serve in isolation, which it does only after it has waited for its region to reconnect.
+const FIRST_WAIVER_WITHIN: Duration = Duration::from_millis(RECONNECT_WAIT_MS + 1_000);
 
 /// How often a node that needs no leases checks whether it has come to need them.
 const IDLE: Duration = Duration::from_secs(1);
@@ -73,7 +76,8 @@ impl Controller for LeaseRenewal {
         let Some(known) = self.world.latest() else { return Ok(Next::Scheduled) };
         let (leases, needs_leases) = (&self.store.host.leases, known.failover.mode == FailoverMode::Automatic);
         if std::mem::take(&mut self.has_just_started) && needs_leases {
-            leases.doubt(FIRST_LEASE_WITHIN);
+            let keeps_serving = known.failover.serves_in_isolation || self.store.host.region().serves_in_isolation;
+            leases.doubt(if keeps_serving { FIRST_WAIVER_WITHIN } else { FIRST_LEASE_WITHIN });
         }
         if needs_leases && known.has_grantors() {
             let every = Duration::from_millis(renewal_ms(known.failover.lease_ms));

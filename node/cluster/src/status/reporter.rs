@@ -184,8 +184,9 @@ impl Reporter {
         let shards = self.host.shards.all();
         // A shard without slots takes no part in failovers, so its epochs may be outdated.
         let has_slots = |shard| self.host.region().slots.count(shard) > 0;
-        let lacks_lease =
-            shards.iter().any(|(id, held)| !held.group.machine().vouches(&self.host.leases) && has_slots(*id));
+        // In isolation no node has a lease, and only those that serve without one may lead.
+        let lacks_lease = !self.host.leases.has_waiver()
+            && shards.iter().any(|(id, held)| !held.group.machine().vouches(&self.host.leases) && has_slots(*id));
         let shards = shards.iter().map(|(shard, held)| (GroupName::Shard(*shard), held.group.figures()));
         let system = (GroupName::System, self.host.system.figures());
         let Load { busy_permille, advice } = *self.load.lock();
