@@ -50,7 +50,7 @@ impl Balance {
     }
 
     /// Transfers one leadership, if two checks in a row say that another node should have it. A node that is being
-    /// drained, or whose clock is wrong or data corrupt, transfers all of them at once.
+    /// drained, or whose clock is wrong or data corrupt, transfers all of them at once. So does one whose log is full.
     pub async fn look(&mut self) {
         let region = self.host.region();
         let is_draining = region.members.get(&self.host.options.node).is_some_and(|member| member.draining);
@@ -58,12 +58,15 @@ impl Balance {
             || self.host.clocks.apart_ms(self.host.options.node).is_some()
             || self.host.env.corruption.reason().is_some()
         {
-            return self.transfer_all_leaderships(&region).await;
+            return self.transfer_all_leaderships(&region, |_| true).await;
         }
         if self.looked.is_some_and(|looked| looked.elapsed() < LOOK_EVERY) {
             return;
         }
         self.looked = Some(Instant::now());
+        if self.reporter.is_log_full() {
+            return self.transfer_to_nodes_with_space(&region).await;
+        }
         self.resting.retain(|_, since| since.elapsed() < REST);
         let wish = self.wish(&region).await;
         match wish {
@@ -116,10 +119,6 @@ impl Balance {
         // asked for.
         elsewhere(&members().map(|member| member.id).collect())?;
         let status = self.reporter.status().await;
-        // A node that has just started has not compared its clock yet.
-        let may_lead = |node: &NodeStatus| {
-            node.ready && !node.is_corrupt && node.clock_ahead_ms.is_some_and(|ahead_ms| !is_off(ahead_ms))
-        };
         let ready = |id: &NodeId| status.members.get(id).and_then(|m| m.node.as_ref()).is_some_and(may_lead);
         let (shard, to) = elsewhere(&members().map(|member| member.id).filter(ready).collect())?;
         // It would refuse all requests.
@@ -137,11 +136,22 @@ impl Balance {
         self.resting.insert(shard, Instant::now());
     }
 
-    /// Transfers every leadership of this node to nodes that are not being drained and whose clocks are right.
-    async fn transfer_all_leaderships(&self, region: &RegionState) {
+    /// Keeps the leaderships that no such node can take: reads go on here.
+    async fn transfer_to_nodes_with_space(&self, region: &RegionState) {
+        if self.host.shards.led().is_empty() && !self.host.system.raft().is_leader() {
+            return;
+        }
+        let status = self.reporter.status().await;
+        let of = |id: &NodeId| status.members.get(id).and_then(|member| member.node.as_ref());
+        self.transfer_all_leaderships(region, |id| of(id).is_some_and(|node| may_lead(node) && !node.lacks_lease))
+            .await;
+    }
+
+    /// Transfers every leadership of this node to nodes that are `fit`, not being drained, and whose clocks are right.
+    async fn transfer_all_leaderships(&self, region: &RegionState, fit: impl Fn(&NodeId) -> bool) {
         let able = |node: &NodeId| {
             let stays = region.members.get(node).is_some_and(|member| !member.draining);
-            stays && self.host.clocks.apart_ms(*node).is_none()
+            stays && fit(node) && self.host.clocks.apart_ms(*node).is_none()
         };
         let groups = self.host.shards.led().into_iter();
         let mut led: Vec<_> = groups.map(|(id, shard)| (GroupName::Shard(id), shard.group.figures())).collect();
@@ -157,4 +167,10 @@ impl Balance {
             }
         }
     }
+}
+
+/// A node that has just started has not compared its clock yet.
+fn may_lead(node: &NodeStatus) -> bool {
+    let is_clock_right = node.clock_ahead_ms.is_some_and(|ahead_ms| !is_off(ahead_ms));
+    node.ready && !node.is_corrupt && !node.log.space_refused && is_clock_right
 }

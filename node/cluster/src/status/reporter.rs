@@ -178,6 +178,16 @@ impl Reporter {
         Some(self.activity_counter.get()?.upgrade()?.activity())
     }
 
+    /// Whether this node refuses writes for lack of space, or soon will. A log that may not grow goes on with what it has, and recycles it.
+    pub(crate) fn is_log_full(&self) -> bool {
+        self.log.is_out_of_space() && self.log.room_bytes() < 2 * self.host.options.proposer.log_room_bytes_min
+    }
+
+    #[cfg(test)]
+    pub(crate) fn log(&self) -> &Log {
+        &self.log
+    }
+
     /// This node's own status.
     pub fn node_status(&self) -> NodeStatus {
         let (log, room_bytes) = (self.log.statistics(), self.log.room_bytes());
@@ -199,8 +209,7 @@ impl Reporter {
             clock_ahead_ms: self.host.clocks.ahead_ms(),
             log: LogFigures {
                 room_bytes,
-                // A log that may not grow goes on with what it has, and recycles it.
-                space_refused: log.space_refused && room_bytes < 2 * self.host.options.proposer.log_room_bytes_min,
+                space_refused: self.is_log_full(),
                 segments: log.segments as u64,
                 queue_bytes: log.queue_bytes,
                 syncs_total: log.syncs_total,

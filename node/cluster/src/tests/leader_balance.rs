@@ -3,6 +3,7 @@
 use super::*;
 use sojourn_consensus::raft::NotTransferred;
 use sojourn_core::placement::plan_leaders;
+use sojourn_storage::log::LogEntry;
 
 #[tokio::test(start_paused = true)]
 async fn three_fresh_nodes_come_to_lead_two_one_and_one_and_a_restarted_one_gets_its_share_back() {
@@ -20,6 +21,30 @@ async fn three_fresh_nodes_come_to_lead_two_one_and_one_and_a_restarted_one_gets
     let before = terms(&world);
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert_eq!(terms(&world), before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_with_a_full_log_leads_nothing_until_it_has_space_again() {
+    let world = World::balanced(3).await;
+    let full = world.leader(0).expect("a leader");
+    // Entries of a group that never purges them.
+    let (other, mut index) = (world.node(full).reporter.log().group(999), 0);
+    world.disks[&full].set_capacity_bytes(world.disks[&full].used_bytes());
+    while !world.node(full).reporter.is_log_full() {
+        index += 1;
+        let entries = vec![LogEntry { index, bytes: vec![0; 8 << 10].into() }];
+        other.append(entries, Box::new(drop)).expect("room");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    for seconds in [3, 12] {
+        tokio::time::sleep(Duration::from_secs(seconds)).await;
+        assert!(world.node(full).host.shards.led().is_empty(), "after {seconds} s");
+    }
+    for number in 0..20 {
+        world.node(full).store.write_one(set(number, 1)).await.expect("written by the other nodes");
+    }
+    world.disks[&full].set_capacity_bytes(u64::MAX);
+    world.until("led evenly again", |world| world.leads() == [1, 1, 2]).await;
 }
 
 #[tokio::test(start_paused = true)]

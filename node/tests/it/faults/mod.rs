@@ -282,6 +282,13 @@ fn a_log_is_full(ward: &Ward) {
     const COUNT: usize = 8;
     // A follower's full log fails no request.
     until_it_leads(ward, "na-0");
+    // Otherwise it would hand its shards over.
+    let drain_others = |flags: &[&str]| {
+        for node in ["na-1", "na-2"] {
+            ward.world.done(&[&["cluster", "drain", node], flags].concat());
+        }
+    };
+    drain_others(&[]);
     fill_the_disk(ward);
     let value = "x".repeat(1_000_000);
     let set = |number: usize| format!("*3\r\n$3\r\nSET\r\n$7\r\nlarge:{number}\r\n$1000000\r\n{value}\r\n");
@@ -299,6 +306,8 @@ fn a_log_is_full(ward: &Ward) {
     let is_logged = |reply: &str| reply == ":0" || reply.contains("cannot find its sessions' users");
     let refused = until_found("the last segment is full", revoke, |reply| !is_logged(reply));
     assert!(refused.starts_with('-') && refused.contains("disk"), "a revocation does not wait for space: {refused}");
+    drain_others(&["--undo"]);
+    until("nodes with space lead", || write().iter().all(|answer| answer == "+OK"));
     delete(&ward.mend(
         ("critical", "disk_full"),
         "na-0 is rejecting writes: it has no disk space for its log",
