@@ -194,8 +194,10 @@ impl SessionRouter {
         (intent, ticket): (Intent, Ticket),
         (round, answered): (&Round, &BTreeSet<RegionId>),
     ) -> Result<(), WriteError> {
+        // Isolation gives up the order of creations. A new leader would otherwise take every silent region for a rival.
+        let is_waived = self.leases.is_waived(key);
         self.with_leases(held, |table, _, now_ms| {
-            let mut rivals = table.rivals(key, now_ms);
+            let mut rivals = if is_waived { BTreeSet::new() } else { table.rivals(key, now_ms) };
             rivals.extend(round.grants.values().flatten());
             // Any two majorities share a region, which knows of the other's reservation.
             if let Some(rival) =
