@@ -48,6 +48,7 @@ mod rules;
 #[cfg(test)]
 mod samples;
 pub mod session;
+pub mod session_keys;
 pub mod slot_move;
 pub mod slot_set;
 pub mod state;

@@ -86,6 +86,47 @@ pub fn is_mark(label: &[u8]) -> bool {
     Mark::ALL.iter().any(|mark| mark.name() == label)
 }
 
+/// Whether a label is Sojourn's own, and so not shown to applications.
+pub fn is_reserved(label: &[u8]) -> bool {
+    is_mark(label) || label == Unreadable::LABEL
+}
+
+/// Why it is unknown whether a session has a user. Unlike a [`Mark`], this label comes with the value, and is indexed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unreadable {
+    /// The value is in no format that the namespace reads.
+    Value,
+    /// Somebody is logged in, but has no id by which a revocation could end the session.
+    User,
+}
+
+impl Unreadable {
+    /// The label's name.
+    pub const LABEL: &[u8] = b"sojourn:unreadable";
+
+    /// The label's value.
+    pub fn name(self) -> &'static [u8] {
+        match self {
+            Self::Value => b"value",
+            Self::User => b"user",
+        }
+    }
+
+    /// What an owner's labels say.
+    pub fn of(owner: &Owner) -> Option<Self> {
+        let name = owner.labels.get(Self::LABEL)?;
+        [Self::Value, Self::User].into_iter().find(|cause| *cause.name() == **name)
+    }
+
+    /// Sets or removes the label.
+    pub fn set(cause: Option<Self>, owner: &mut Owner) {
+        match cause {
+            Some(cause) => owner.labels.insert(Self::LABEL.into(), cause.name().into()),
+            None => owner.labels.remove(Self::LABEL),
+        };
+    }
+}
+
 /// The user of an owner, if it has one.
 pub fn user_of(owner: Option<&Owner>) -> Option<&[u8]> {
     owner.map(|owner| &*owner.user).filter(|user| !user.is_empty())

@@ -855,7 +855,7 @@ impl Op {
     }
 
     /// Adds the keys that the operation names besides its own.
-    pub(crate) fn push_keys<'a>(&'a self, keys: &mut Vec<&'a Key>) {
+    pub fn push_keys<'a>(&'a self, keys: &mut Vec<&'a Key>) {
         match self {
             // A rename between shards names ids of two shards; its effect on the other shard is a step of its own.
             Self::Rename { to, .. } | Self::Login { to, .. } | Self::Copy { to, .. } | Self::ListMove { to, .. } => {

@@ -5,6 +5,7 @@ use crate::{
     ids::{NamespaceId, Stamp},
     logins::LoginRules,
     migration::Moving,
+    session_keys::SessionKeys,
 };
 use std::collections::BTreeMap;
 
@@ -257,6 +258,8 @@ pub struct Policy {
     pub login_limits: LoginLimits,
     /// The values at `user_path` that name no user.
     pub guest_ids: GuestIds,
+    /// Which keys are sessions: see [`Policy::is_session`].
+    pub session_keys: SessionKeys,
 }
 
 const MINUTE_MS: u64 = 60_000;
@@ -307,6 +310,7 @@ impl Default for Policy {
             former_touch_intervals: Vec::new(),
             login_limits: LoginLimits::default(),
             guest_ids: GuestIds::default(),
+            session_keys: SessionKeys::default(),
         }
     }
 }
@@ -333,6 +337,50 @@ impl Policy {
             had_session: false,
             logins: self.login_rules(minted),
         }
+    }
+
+    /// Whether the key with this id is a session. Without the setting `session_keys`, every key is.
+    pub fn is_session(&self, id: &[u8]) -> bool {
+        self.session_keys.includes(id)
+    }
+
+    /// The rules for a command with these client-supplied ids. Timeouts and the rules for late saves apply if any is a session's.
+    pub fn rules_for<'a>(&self, ids: impl IntoIterator<Item = &'a [u8]>) -> Rules {
+        let rules = self.rules(false);
+        if !self.session_keys.is_set() || ids.into_iter().any(|id| self.is_session(id)) {
+            return rules;
+        }
+        Rules {
+            idle_timeout_ms: 0,
+            idle_timeout_ms_max: 0,
+            refuse_after_destroy: false,
+            tombstone_ms: TOMBSTONE_MS_MIN,
+            logins: LoginRules::default(),
+            ..rules
+        }
+    }
+
+    /// What a database that `SELECT` creates inherits. It often holds a cache, whose values may well mention users.
+    #[must_use]
+    pub fn inherited(&self) -> Self {
+        let mut policy = Self {
+            password_hash: String::new(),
+            moving: Moving::default(),
+            user_path: String::new(),
+            label_paths: BTreeMap::new(),
+            guest_ids: GuestIds::default(),
+            login_limits: LoginLimits::default(),
+            session_keys: SessionKeys::default(),
+            ..self.clone()
+        };
+        // Without the patterns, these would apply to keys that they have spared so far.
+        if self.session_keys.is_set() {
+            (policy.idle_timeout_ms, policy.idle_timeout_ms_max) = (0, 0);
+        }
+        if self.session_keys.is_set() || self.after_destroy == AfterDestroy::Anonymous {
+            policy.after_destroy = AfterDestroy::Create;
+        }
+        policy
     }
 
     fn login_rules(&self, minted: bool) -> LoginRules {

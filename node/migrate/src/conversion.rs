@@ -12,11 +12,11 @@ const DEADLINE_MS_MIN: u64 = 2_000;
 
 /// A session of another store as a record. Its version follows from its contents, so it is the same at each reading, and a
 /// client that writes only over what it has seen gets along with that.
-pub fn record(stored: &StoredSession, now: Stamp, policy: &Policy, region: RegionId) -> Record {
+pub fn record(id: &[u8], stored: &StoredSession, now: Stamp, policy: &Policy, region: RegionId) -> Record {
     let idle_deadline = stored.deadline.unwrap_or(NEVER);
     let idle_timeout_ms = match stored.deadline {
         None => 0,
-        Some(_) if policy.idle_timeout_ms > 0 => policy.idle_timeout_ms,
+        Some(_) if policy.idle_timeout_ms > 0 && policy.is_session(id) => policy.idle_timeout_ms,
         Some(deadline) => deadline.saturating_sub(now).max(1),
     };
     let latest = if idle_deadline == NEVER { 0 } else { idle_deadline };
@@ -30,7 +30,7 @@ pub fn record(stored: &StoredSession, now: Stamp, policy: &Policy, region: Regio
         idle_timeout_ms,
         idle_deadline,
         absolute_deadline: now.saturating_add(policy.foreign_absolute_ms).max(latest),
-        owner: owner(stored, policy),
+        owner: owner(id, stored, policy),
         body: Body::Hot(stored.fields.clone()),
     }
 }
@@ -45,8 +45,8 @@ pub fn version(stored: &StoredSession) -> u64 {
 }
 
 /// The user and labels of a session, where the namespace says how to find them.
-pub fn owner(stored: &StoredSession, policy: &Policy) -> Option<Box<Owner>> {
-    formats::owner_of(policy, stored.kind, &stored.fields).map(Box::new)
+pub fn owner(id: &[u8], stored: &StoredSession, policy: &Policy) -> Option<Box<Owner>> {
+    formats::owner_of(policy, id, stored.kind, &stored.fields).map(Box::new)
 }
 
 /// A session of Sojourn as another store keeps it; `None` if its fields are not at hand.
@@ -106,7 +106,7 @@ mod tests {
         let policy = Policy { fields: FieldsFormat::Json, user_path: "user".to_owned(), ..Policy::default() };
         for deadline in [None, Some(90_000)] {
             let session = StoredSession::value(*br#"{"user":7}"#, deadline);
-            let record = record(&session, 60_000, &policy, RegionId(2));
+            let record = record(b"id", &session, 60_000, &policy, RegionId(2));
             assert!(record.is_live(80_000) && record.owner.as_ref().is_some_and(|owner| &*owner.user == b"7"));
             assert_eq!(stored(&record), Some(session.clone()));
             assert_eq!(view(&record).as_ref().map(stored_view), Some(session));

@@ -52,12 +52,11 @@ impl SessionMover {
             return Ok((ended, None));
         }
         let (page, found) = served.store.read_page(from, PAGE).await.map_err(away)?;
-        let is_users = |found: &Found| {
-            let Found::Session(session) = found else { return false };
-            conversion::owner(session, &served.policy).is_some_and(|owner| *owner.user == *user)
-        };
-        let theirs = page.ids.iter().zip(&found).filter(|(_, found)| is_users(found));
-        let keys = theirs.filter_map(|(id, _)| Key::new(namespace, &served.store.client_id(id)).ok());
+        let keys = page.ids.iter().zip(&found).filter_map(|(id, found)| {
+            let Found::Session(session) = found else { return None };
+            let key = Key::new(namespace, &served.store.client_id(id)).ok()?;
+            (*conversion::owner(key.id(), session, &served.policy)?.user == *user).then_some(key)
+        });
         Ok((ended + self.end_all(namespace, keys.collect()).await?, page.next))
     }
 

@@ -169,9 +169,10 @@ impl SessionMover {
         replace: bool,
     ) -> Result<Vec<(Key, Op)>, Unavailable> {
         let now = self.backend.now_ms();
-        let view =
-            |stored: &StoredSession| conversion::view(&conversion::record(stored, now, &served.policy, served.home));
-        let views = found.into_iter().filter_map(|(key, found)| Some((key, view(&found?)?))).collect();
+        let view = |key: &Key, stored: &StoredSession| {
+            conversion::view(&conversion::record(key.id(), stored, now, &served.policy, served.home))
+        };
+        let views = found.into_iter().filter_map(|(key, found)| view(&key, &found?).map(|view| (key, view))).collect();
         self.placed(primary, views, replace).await
     }
 

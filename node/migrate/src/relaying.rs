@@ -95,7 +95,7 @@ impl SessionMover {
     ) -> (Outcome, Vec<Change>) {
         let now = self.backend.now_ms();
         let sessions = found.iter().filter_map(|(key, found)| {
-            Some((key.clone(), conversion::record(found.as_ref()?, now, &served.policy, served.home)))
+            Some((key.clone(), conversion::record(key.id(), found.as_ref()?, now, &served.policy, served.home)))
         });
         let (mut state, mut effects) = (State::transient(served.home, sessions), Vec::new());
         let once = Command { request: Request::default(), touched: None, ..command.clone() };
@@ -164,8 +164,13 @@ impl SessionMover {
 
     /// Writes an empty session of a new incarnation, so that its tombstone wins over any copy that a former primary returns with.
     fn placeholder(&self, served: &Served) -> Option<Op> {
-        let record =
-            conversion::record(&StoredSession::value([], None), self.backend.now_ms(), &served.policy, served.home);
+        let record = conversion::record(
+            b"",
+            &StoredSession::value([], None),
+            self.backend.now_ms(),
+            &served.policy,
+            served.home,
+        );
         Some(Op::CopyIn { view: Box::new(conversion::view(&record)?), replace: true })
     }
 }

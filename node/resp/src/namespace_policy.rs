@@ -23,15 +23,33 @@ use std::collections::BTreeSet;
 ///
 /// # Errors
 /// An id is forged, or the write would create a session with an id that Sojourn did not mint and the namespace does not
-/// allow that.
+/// allow that. Or [`check_source_is_session`] fails.
 pub fn rules(namespace: &SelectedNamespace, key: &Key, op: &Op) -> Result<Rules, Error> {
+    if let Op::Rename { to, .. } | Op::Copy { to, .. } = op {
+        check_source_is_session(namespace, key, to)?;
+    }
     match check_ids(&namespace.region, key, op) {
-        Ok(()) => Ok(namespace.rules),
+        Ok(()) => Ok(namespace.rules_for(key, op)),
         Err(BadId::Forged) => Err(FORGED),
         Err(BadId::Foreign) => Err(FOREIGN),
     }
 }
 
+/// Checks a rename or copy. It keeps the key's user, which only sessions have.
+///
+/// # Errors
+/// It would create a session that no revocation finds.
+pub fn check_source_is_session(namespace: &SelectedNamespace, from: &Key, to: &Key) -> Result<(), Error> {
+    let policy = &namespace.policy;
+    if policy.reads_users() && policy.is_session(to.id()) && !policy.is_session(from.id()) {
+        return Err(BECOMES_SESSION);
+    }
+    Ok(())
+}
+
+const BECOMES_SESSION: Error = Error::new(
+    "ERR the destination is a session and the source is not, so its user is unknown: add the source to `session_keys`",
+);
 const FORGED: Error =
     Error::new("ERR invalid session id: it has the format of a minted id, but was not generated for this namespace");
 const FOREIGN: Error =
@@ -51,13 +69,15 @@ pub fn saves(writes: &[Command]) -> u64 {
 pub fn string_value(
     server: &Server,
     namespace: &SelectedNamespace,
+    id: &[u8],
     value: &[u8],
 ) -> Result<(Box<[u8]>, Option<Box<Owner>>), Error> {
     // What a client was told for merging its saves is never stored, whatever it writes the value with.
     let has_note = namespace.json && std::str::from_utf8(value).is_ok_and(|text| text.contains(saves::NOTE));
     let without_note = if has_note { saves::without_note(value) } else { None };
     let value = without_note.as_deref().unwrap_or(value);
-    let owner = namespace.json.then(|| formats::owner_of_value(&namespace.policy, value));
+    let reads_owner = namespace.json && namespace.policy.is_session(id);
+    let owner = reads_owner.then(|| formats::owner_of_value(&namespace.policy, id, value));
     let user = owner.as_ref().map_or(&[][..], |owner| &owner.user);
     let kept = admit(server, (namespace, user), Fields::value(value.into()))?.into_value();
     let Some(mut owner) = owner else { return Ok((kept, None)) };
@@ -97,7 +117,7 @@ pub fn note_overlong(server: &Server, namespace: &SelectedNamespace, bytes: usiz
     }
     let value = args.and_then(|args| args.iter().find(|argument| argument.len() == bytes));
     let document = value.and_then(json::read).unwrap_or_default();
-    let user = formats::owner_of_value(&namespace.policy, value.unwrap_or_default()).user;
+    let user = formats::owner_of_value(&namespace.policy, b"", value.unwrap_or_default()).user;
     note_refused(server, (namespace, &user), bytes as u64, &json::largest(&document));
 }
 

@@ -11,7 +11,7 @@ use super::{
 use bytes::Bytes;
 use sojourn_consensus::certificates;
 use sojourn_core::{
-    Key, NamespaceId, Rules, Version,
+    Key, NamespaceId, Op, Rules, Version,
     access::{Right, Role},
     admission::Priority,
     policy::{ConcurrentSaves, Namespace, Policy, Stay},
@@ -46,7 +46,7 @@ pub struct SelectedNamespace {
     pub name: String,
     /// Its policy.
     pub policy: Policy,
-    /// The rules for its clients' writes, whatever ids they name.
+    /// The rules for its clients' writes to sessions.
     pub rules: Rules,
     /// The region, which tells minted ids from others.
     pub region: Arc<RegionState>,
@@ -74,6 +74,16 @@ impl SelectedNamespace {
             json,
             merges_saves: json && namespace.policy.concurrent_saves == ConcurrentSaves::Merge,
         }
+    }
+
+    /// The rules for one write, by the keys that it names.
+    pub fn rules_for(&self, key: &Key, op: &Op) -> Rules {
+        if !self.policy.session_keys.is_set() {
+            return self.rules;
+        }
+        let mut others = Vec::new();
+        op.push_keys(&mut others);
+        self.policy.rules_for(std::iter::once(key).chain(others).map(Key::id))
     }
 
     /// Its number for `SELECT`.

@@ -240,8 +240,11 @@ async fn atomically(
         tell_all(run, planned, Vec::new());
         return Ok(true);
     };
-    let (rules, backend) = (namespace.rules, &run.server.backend);
-    let command = |(key, op)| Command::new(key, rules, op);
+    let backend = &run.server.backend;
+    let command = |(key, op): (Key, Op)| {
+        let rules = namespace.rules_for(&key, &op);
+        Command::new(key, rules, op)
+    };
     // Another region may order the sessions, and have them in several shards.
     let may_be_apart = watched.is_empty() && !backend.other_regions().is_empty();
     let apart = may_be_apart.then(|| steps.clone());

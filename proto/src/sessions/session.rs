@@ -3,7 +3,8 @@
 use super::{LABELS_MAX, Malformed, OWNER_TEXT_BYTES_MAX, calls::OwnerGiven, v1};
 use bytes::Bytes;
 use sojourn_core::{
-    Expiry, Fields, Incarnation, Kind, Owner, RegionId, Request, Stamp, Version, View, logins::is_mark, query::Filter,
+    Expiry, Fields, Incarnation, Kind, Owner, RegionId, Request, Stamp, Version, View, logins::is_reserved,
+    query::Filter,
 };
 use std::collections::BTreeMap;
 
@@ -69,7 +70,7 @@ fn kind(number: i32) -> Result<Option<Kind>, Malformed> {
 
 impl From<Owner> for v1::Owner {
     fn from(Owner { user, revocation_epoch, labels }: Owner) -> Self {
-        let labels = labels.into_iter().filter(|(name, _)| !is_mark(name));
+        let labels = labels.into_iter().filter(|(name, _)| !is_reserved(name));
         let labels = labels.map(|(name, value)| v1::Label { name: shared(name), value: shared(value) });
         Self { user: shared(user), revocation_epoch: Some(revocation_epoch), labels: labels.collect() }
     }

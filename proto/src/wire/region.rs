@@ -18,6 +18,7 @@ use sojourn_core::{
         Addresses, Adopted, Delegate, ErasurePass, ErasureStage, Member, NamespaceDefaults, OtherKey, RegionCommand,
         RegionOutcome, RegionRefusal, RegionState, SlotMoves, WantedMove,
     },
+    session_keys::SessionKeys,
     zones::Zones,
 };
 
@@ -137,7 +138,10 @@ wire_struct!(Policy {
     @13 former_touch_intervals,
     @14 login_limits,
     @15 guest_ids,
+    @15 session_keys,
 });
+// Nodes that know nothing of it would take every key for a session.
+wire_struct!(SessionKeys { patterns }, may_be_left_out: |keys| keys.patterns.is_empty());
 // Nodes that know nothing of it would take guests for one user.
 wire_struct!(GuestIds { ids }, may_be_left_out: |guests| guests.ids.is_empty());
 wire_struct!(LoginLimits { lifetime_ms, sessions_per_user }, may_be_left_out: |limits| *limits == LoginLimits::default());

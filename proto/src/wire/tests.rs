@@ -174,6 +174,15 @@ fn guest_ids_fit_no_format_before_15() {
 }
 
 #[test]
+fn session_keys_fit_no_format_before_15() {
+    use sojourn_core::{policy::Policy, session_keys::SessionKeys};
+
+    let policy = Policy { session_keys: SessionKeys { patterns: vec!["sess:*".to_owned()] }, ..Policy::default() };
+    assert_eq!(encode_in(14, &policy), Err(WireError::NotYet { needed: 15, written: 14 }));
+    assert_eq!(decode_all::<Policy>(&encode(&policy)), Ok(policy));
+}
+
+#[test]
 fn region_state_survives_and_cuts_are_noticed() {
     let member =
         Member { id: NodeId(1), name: "na-0".into(), addresses: Addresses::default(), draining: true, disk: Some(7) };

@@ -64,7 +64,7 @@ thread_local! {
 fn find(input: &[u8]) -> bool {
     let Some(document) = read(input) else { return false };
     POLICY.with(|policy| {
-        let owner = owner_of_value(policy, input);
+        let owner = owner_of_value(policy, b"session", input);
         largest(&document);
         if let Some(kept) = redaction::value(policy, input) {
             assert!(read(&kept).is_some(), "what is left is no JSON");

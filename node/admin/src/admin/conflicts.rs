@@ -74,7 +74,12 @@ pub async fn list(node: Node, Body(body): Body<ListConflicts>) -> Result<Json<Co
 /// Entries are not indexed again when `user_path` changes.
 fn owner_by_path(node: &Node, key: &Key, side: &state::Side) -> Option<Owner> {
     let fields = node.backend.opened(key, side.kind, side.fields.clone()?).ok()?;
-    let owner = formats::owner_of(&node.backend.region().namespaces.get(&key.namespace())?.policy, side.kind, &fields)?;
+    let owner = formats::owner_of(
+        &node.backend.region().namespaces.get(&key.namespace())?.policy,
+        key.id(),
+        side.kind,
+        &fields,
+    )?;
     (!owner.user.is_empty()).then_some(owner)
 }
 

@@ -109,9 +109,7 @@ pub async fn revoke_others(node: Node, Body(body): Body<RevokeOthers>) -> Answer
         tracing::info!(target: "audit", namespace = namespace.name, user = hashed, "ending a user's other sessions");
         let others = Selection::Except(except.into_iter().map(Into::into).collect());
         let ended = user_sessions::end(&*node.backend, namespace.id, &user, &others).await?;
-        if !ended.has_sessions {
-            user_lookup::check(&*node.backend, namespace.id).await?;
-        }
+        user_lookup::check_ended(&*node.backend, namespace.id, ended.has_sessions).await?;
         return Ok(Json(Destroyed { destroyed: ended.count }));
     }
     // During an upgrade or a store migration, only the sessions that this region holds can be found.
@@ -131,9 +129,7 @@ pub async fn revoke_others(node: Node, Body(body): Body<RevokeOthers>) -> Answer
         }
         from = next;
     }
-    if !has_sessions {
-        user_lookup::check(&*node.backend, namespace.id).await?;
-    }
+    user_lookup::check_ended(&*node.backend, namespace.id, has_sessions).await?;
     Ok(Json(Destroyed { destroyed }))
 }
 
@@ -209,7 +205,8 @@ async fn filter(node: &Node, which: Which) -> Result<Filter, HttpError> {
 fn command(node: &Node, namespace: &Namespace, key: Key, what: &str, op: Op) -> Command {
     audit(node, namespace, key.id(), what);
     let is_minted = matches!(node.backend.region().provenance(namespace.id, key.id()), Provenance::Minted(_));
-    Command::new(key, namespace.policy.rules(is_minted), op)
+    let rules = if is_minted { namespace.policy.rules(true) } else { namespace.policy.rules_for([key.id()]) };
+    Command::new(key, rules, op)
 }
 
 async fn write(node: &Node, namespace: &Namespace, id: &[u8], what: &str, op: Op) -> Result<Outcome, HttpError> {

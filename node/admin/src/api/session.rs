@@ -3,7 +3,8 @@
 use super::AreaOfNode;
 use serde::{Deserialize, Serialize};
 use sojourn_core::{
-    Fields, Kind, Life, Version, View, ids::NEVER, logins::is_mark, region::DEFAULT_NAMESPACE_NAME, state::list_place,
+    Fields, Kind, Life, Version, View, ids::NEVER, logins::is_reserved, region::DEFAULT_NAMESPACE_NAME,
+    state::list_place,
 };
 use sojourn_gateway::notation::escape;
 use std::collections::BTreeMap;
@@ -294,7 +295,7 @@ impl Session {
     pub fn of((id, home): (String, String), view: &View, with_fields: bool, now: u64) -> Self {
         let View { kind, incarnation, version, written, idle_timeout_ms, .. } = view;
         let owner = view.owner.as_deref();
-        let labels = owner.iter().flat_map(|owner| &owner.labels).filter(|(name, _)| !is_mark(name));
+        let labels = owner.iter().flat_map(|owner| &owner.labels).filter(|(name, _)| !is_reserved(name));
         let ends_at = view.deadline();
         Self {
             id,

@@ -120,21 +120,18 @@ pub(crate) async fn revoke_and_mark(
     }
 }
 
-/// Checks that a revocation has found the user's sessions, or could have.
+/// Checks that a revocation has missed none of the user's sessions.
 ///
 /// # Errors
 /// As [`user_lookup::check`].
 pub async fn check_found(backend: &dyn Backend, namespace: NamespaceId, revoked: &Revoked) -> Result<(), Unavailable> {
-    check_if_none_found(revoked, user_lookup::check(backend, namespace)).await
+    check_unless_partitioned(revoked, user_lookup::check_ended(backend, namespace, revoked.destroyed > 0)).await
 }
 
-async fn check_if_none_found(
+async fn check_unless_partitioned(
     revoked: &Revoked,
     check: impl Future<Output = Result<(), Unavailable>>,
 ) -> Result<(), Unavailable> {
-    if revoked.destroyed > 0 {
-        return Ok(());
-    }
     let check = Box::pin(check);
     if revoked.pending.is_empty() {
         return check.await;
@@ -193,7 +190,8 @@ impl Api {
     pub async fn revoke(&self, scope: &NamespaceScope<'_>, call: calls::Revoke) -> Result<answers::Revoked, Failure> {
         let calls::Revoke { user, wait } = call;
         let revoked = revoke_and_mark(&*self.backend, (scope.id(), scope.rules(true)), &user, wait, false).await?;
-        check_if_none_found(&revoked, user_lookup::check_for(&*self.backend, scope.id(), true)).await?;
+        let check = user_lookup::check_for(&*self.backend, scope.id(), revoked.destroyed > 0, true);
+        check_unless_partitioned(&revoked, check).await?;
         let Revoked { epoch, destroyed, acknowledged, pending, bound_ms } = revoked;
         let shards = u32::try_from(holding(&self.backend.region().slots).len()).unwrap_or(u32::MAX);
         let names = |regions: Vec<RegionId>| regions.into_iter().map(|region| self.region_name(region)).collect();

@@ -97,7 +97,7 @@ pub async fn list(backend: &dyn Backend, namespace: NamespaceId, user: &[u8]) ->
 pub struct Ended {
     /// How many sessions it deleted.
     pub count: u64,
-    /// Whether the user had any. If not, [`user_lookup`] tells whether the namespace could have found them.
+    /// Whether the user had any that are known. [`user_lookup`] tells whether there may be others.
     pub has_sessions: bool,
 }
 
@@ -211,7 +211,7 @@ impl Api {
     ) -> Result<v1::ListUserSessionsResponse, Failure> {
         let lines = list(&*self.backend, scope.id(), &call.user).await?;
         if lines.is_empty() {
-            user_lookup::check_for(&*self.backend, scope.id(), true).await?;
+            user_lookup::check_for(&*self.backend, scope.id(), false, true).await?;
         }
         let shown = |line: &Line| user_session(line, &call.current_id, home_name(&*self.backend, line.view.home));
         Ok(v1::ListUserSessionsResponse { sessions: lines.iter().map(shown).collect() })
@@ -227,8 +227,9 @@ impl Api {
         call: EndUserSessions,
     ) -> Result<v1::EndUserSessionsResponse, Failure> {
         let Ended { count, has_sessions } = end(&*self.backend, scope.id(), &call.user, &call.selection).await?;
-        if !has_sessions {
-            user_lookup::check_for(&*self.backend, scope.id(), true).await?;
+        // A handle comes from a listing, so its session has a known user.
+        if !has_sessions || matches!(call.selection, Selection::Except(_)) {
+            user_lookup::check_for(&*self.backend, scope.id(), has_sessions, true).await?;
         }
         Ok(v1::EndUserSessionsResponse { ended: count })
     }

@@ -1,6 +1,4 @@
 //! Reads JSON values, whatever their structure.
-//!
-//! A path consists of names separated by dots (`passport.user`). A number is an index into an array.
 
 use serde_json::Value;
 
@@ -21,7 +19,7 @@ pub fn read(value: &[u8]) -> Option<Value> {
 }
 
 /// An object or a list without what the parser refuses.
-fn tamed(value: &[u8]) -> Option<Vec<u8>> {
+pub(super) fn tamed(value: &[u8]) -> Option<Vec<u8>> {
     if !matches!(value.trim_ascii_start().first(), Some(b'{' | b'[')) {
         return None;
     }
@@ -91,14 +89,6 @@ pub fn top(mut sizes: Vec<(Box<[u8]>, u64)>) -> Vec<(Box<[u8]>, u64)> {
     sizes.sort_by(|(a_name, a), (b_name, b)| b.cmp(a).then_with(|| a_name.cmp(b_name)));
     sizes.truncate(LARGEST_COUNT);
     sizes
-}
-
-pub(crate) fn at<'a>(document: &'a Value, path: &str) -> Option<&'a Value> {
-    path.split('.').try_fold(document, |value, step| match value {
-        Value::Object(map) => map.get(step),
-        Value::Array(items) => items.get(step.parse::<usize>().ok()?),
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => None,
-    })
 }
 
 #[cfg(test)]

@@ -1,14 +1,25 @@
 //! Finds a user's sessions in the shards' indexes. That loads no value, takes no lease and counts as no use of a session.
 
-use super::{Backend, REQUEST_TIMEOUT, Unavailable, asking};
+use super::{Backend, REQUEST_TIMEOUT, USER_SESSIONS_SINCE, Unavailable, asking};
 use futures::future::{join_all, try_join_all};
 use sojourn_core::{
     NamespaceId, RegionId, Slot,
     control::ControlState,
+    logins::{Unreadable, user_of},
+    policy::EXACT_LIFETIME_MS_MAX,
     query::{Cursor, Filter, Line, PAGE_COUNT_MAX},
 };
-use std::collections::BTreeSet;
+use std::{
+    collections::BTreeSet,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+};
 use tokio::time::Instant;
+
+/// No session has this user. Asking a region for its sessions returns [`unreadable_here`].
+pub(crate) const UNREADABLE: &[u8] = b"";
+
+/// How many sessions the first page of a search for one has.
+const FIRST_PAGE: u64 = 16;
 
 /// The user's sessions that this region holds, as their primary or as a replica.
 ///
@@ -19,18 +30,70 @@ pub async fn in_this_region(
     namespace: NamespaceId,
     user: &[u8],
 ) -> Result<Vec<Line>, Unavailable> {
-    let filter = &Filter { user: Some(user.into()), shows_last_use: true, ..Filter::default() };
-    let deadline = Instant::now() + REQUEST_TIMEOUT;
+    if user == UNREADABLE {
+        return Ok(Vec::from_iter(unreadable_here(backend, namespace).await?));
+    }
+    let filter = Filter { user: Some(user.into()), shows_last_use: true, ..Filter::default() };
+    scan(backend, (namespace, &filter), &|_| true, false).await
+}
+
+/// A session of this region that may be anybody's, if there is one.
+///
+/// Without `session_keys`, a value in an unknown format may just as well be cached, and a key with a brief timeout a lock.
+async fn unreadable_here(backend: &dyn Backend, namespace: NamespaceId) -> Result<Option<Line>, Unavailable> {
+    let region = backend.region();
+    let Some(policy) = region.namespaces.get(&namespace).map(|it| &it.policy) else { return Ok(None) };
+    let is_declared = policy.session_keys.is_set();
+    let counts = |line: &Line| policy.is_session(&line.id) && (is_declared || !is_brief(line));
+    let found = first_unreadable(backend, namespace, Unreadable::User, &counts).await?;
+    if found.is_some() || !is_declared {
+        return Ok(found);
+    }
+    first_unreadable(backend, namespace, Unreadable::Value, &counts).await
+}
+
+/// Whether a key's timeout is as short as that of a lock.
+pub(crate) fn is_brief(line: &Line) -> bool {
+    (1..=EXACT_LIFETIME_MS_MAX).contains(&line.view.idle_timeout_ms)
+}
+
+/// One of this region's sessions that are unreadable for this cause, and that `counts`.
+pub(crate) async fn first_unreadable(
+    backend: &dyn Backend,
+    namespace: NamespaceId,
+    cause: Unreadable,
+    counts: &(dyn Fn(&Line) -> bool + Sync),
+) -> Result<Option<Line>, Unavailable> {
+    let filter = Filter { label: Some((Unreadable::LABEL.into(), cause.name().into())), ..Filter::default() };
+    let wanted = |line: &Line| user_of(line.view.owner.as_deref()).is_none() && counts(line);
+    Ok(scan(backend, (namespace, &filter), &wanted, true).await?.pop())
+}
+
+/// Whether any of this region's sessions has a user.
+pub(crate) async fn has_users(backend: &dyn Backend, namespace: NamespaceId) -> Result<bool, Unavailable> {
+    let filter = Filter { has_user: backend.written_format() >= USER_SESSIONS_SINCE, ..Filter::default() };
+    let wanted = |line: &Line| user_of(line.view.owner.as_deref()).is_some();
+    Ok(!scan(backend, (namespace, &filter), &wanted, true).await?.is_empty())
+}
+
+/// The `wanted` sessions among those that pass a filter, from all shards at once.
+async fn scan(
+    backend: &dyn Backend,
+    (namespace, filter): (NamespaceId, &Filter),
+    wanted: &(dyn Fn(&Line) -> bool + Sync),
+    is_one_enough: bool,
+) -> Result<Vec<Line>, Unavailable> {
+    let (deadline, is_done) = (Instant::now() + REQUEST_TIMEOUT, &AtomicBool::new(false));
     let scans = backend.region().slots.ranges().into_iter().map(|(first, last, _)| async move {
         let (mut found, mut next) = (Vec::new(), Some(Cursor { slot: first, ..Cursor::default() }));
-        while let Some(from) = next.filter(|from| from.slot <= last) {
+        let mut count = if is_one_enough { FIRST_PAGE } else { PAGE_COUNT_MAX };
+        while let Some(from) = next.filter(|from| from.slot <= last && !is_done.load(Relaxed)) {
             let (shard, until) = backend.region().slots.run_of(from.slot);
-            match asking::scan_run(backend, (shard, until.min(last)), (namespace, filter.clone()), from, PAGE_COUNT_MAX)
-                .await?
-            {
+            match asking::scan_run(backend, (shard, until.min(last)), (namespace, filter.clone()), from, count).await? {
                 Some((lines, after)) => {
-                    found.extend(lines);
-                    next = after;
+                    found.extend(lines.into_iter().filter(wanted));
+                    is_done.fetch_or(is_one_enough && !found.is_empty(), Relaxed);
+                    (next, count) = (after, PAGE_COUNT_MAX);
                 }
                 None if Instant::now() < deadline => {}
                 None => return Err(Unavailable::NoLeader { shard: shard.0, retry_after_ms: super::RETRY_AFTER_MS }),

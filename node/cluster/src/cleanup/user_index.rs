@@ -1,4 +1,5 @@
 //! Finds the users of sessions that were saved before their namespace got its present `user_path`, so that revocations cover them.
+//! It also labels those that are unreadable, and takes the user from keys that are no longer sessions.
 //!
 //! Each region's coordinator reads the sessions that the region is primary for, and then records the path in the region's metadata.
 
@@ -14,10 +15,12 @@ use crate::{
 use futures::future::{join_all, try_join_all};
 use sojourn_core::{
     Command, Fields, Key, Kind, NamespaceId, Op, Owner, Projection, Query, RegionId, Slot,
-    minted_ids::Provenance,
+    logins::{Mark, Unreadable},
+    minted_ids::{self, Provenance},
     policy::{FieldsFormat, Policy},
     query::{Filter, Line},
     region::{RegionCommand, RegionState},
+    session_keys::SessionKeys,
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::sleep;
@@ -35,17 +38,27 @@ const PAGE_PAUSE: Duration = Duration::from_millis(10);
 /// bounded, because gRPC clients can keep creating sessions without a user.
 const PASSES_MAX: usize = 3;
 
+/// From this data format on, every node labels the sessions that it cannot read, so the existing ones are worth a pass.
+const UNREADABLE_SINCE: u8 = 15;
+
 /// The path of each namespace that reads users from values.
-fn wanted_paths(region: &RegionState) -> BTreeMap<NamespaceId, String> {
+fn wanted_paths(region: &RegionState, format: u8) -> BTreeMap<NamespaceId, String> {
     let with_path = region.namespaces.values().filter(|it| it.policy.reads_users());
-    with_path.map(|namespace| (namespace.id, indexed_by(&namespace.policy))).collect()
+    with_path.map(|namespace| (namespace.id, indexed_by(&namespace.policy, format))).collect()
 }
 
-/// With more formats, or fewer guest ids, the same path finds more users.
-fn indexed_by(policy: &Policy) -> String {
+/// With more formats or keys, or fewer guest ids, the same path finds more users.
+fn indexed_by(policy: &Policy, format: u8) -> String {
+    let keys = if format >= UNREADABLE_SINCE { format!("[{}]", policy.session_keys) } else { String::new() };
     let formats = if policy.fields == FieldsFormat::Auto { "auto:" } else { "" };
     let guests: String = policy.guest_ids.ids.iter().flat_map(|id| [",", id]).collect();
-    format!("{formats}{}{guests}", policy.user_path)
+    format!("{keys}{formats}{}{guests}", policy.user_path)
+}
+
+/// Whether a region has indexed the sessions that it is primary for by a namespace's present settings.
+pub(crate) fn is_indexed(region: &RegionState, format: u8, namespace: NamespaceId) -> bool {
+    let policy = region.namespaces.get(&namespace).map(|it| &it.policy).filter(|policy| policy.reads_users());
+    policy.is_none_or(|policy| region.indexed_paths.get(&namespace) == Some(&indexed_by(policy, format)))
 }
 
 pub(crate) fn serve_remote(host: &Arc<Host>, handlers: &mut Handlers) {
@@ -54,7 +67,7 @@ pub(crate) fn serve_remote(host: &Arc<Host>, handlers: &mut Handlers) {
 
 /// Those of `regions` that say that they are still indexing a namespace, or any one.
 pub async fn indexing_regions(host: &Host, regions: &[RegionId], namespace: Option<NamespaceId>) -> Vec<RegionId> {
-    let mut wanted = wanted_paths(&host.region());
+    let mut wanted = wanted_paths(&host.region(), host.written().now());
     wanted.retain(|id, _| namespace.is_none_or(|only| only == *id));
     if wanted.is_empty() || !host.peers.supports(remote::INDEXED_PATHS) {
         return Vec::new();
@@ -79,7 +92,7 @@ pub(super) fn user_in(
     (kind, fields): (Kind, Fields),
 ) -> Result<Option<Box<[u8]>>, Unavailable> {
     let fields = Pipeline::new(codec.clone()).opened(key, kind, fields)?;
-    Ok(formats::owner_of(policy, kind, &fields).map(|owner| owner.user).filter(|user| !user.is_empty()))
+    Ok(formats::owner_of(policy, key.id(), kind, &fields).map(|owner| owner.user).filter(|user| !user.is_empty()))
 }
 
 /// Indexes one namespace after the other.
@@ -98,7 +111,7 @@ impl Controller for UserIndex {
     async fn step(&mut self) -> StepResult {
         let host = &self.codec.store.host;
         let region = host.region();
-        let (wanted, mut paths) = (wanted_paths(&region), region.indexed_paths.clone());
+        let (wanted, mut paths) = (wanted_paths(&region, host.written().now()), region.indexed_paths.clone());
         if wanted == paths || !host.peers.supports(remote::INDEXED_PATHS) {
             return Ok(Next::Scheduled);
         }
@@ -140,12 +153,13 @@ impl Controller for UserIndex {
 impl UserIndex {
     /// Returns whether any session had the wrong user.
     async fn pass(&self, namespace: NamespaceId, policy: &Policy) -> Result<bool, StepError> {
-        let kind = (policy.fields == FieldsFormat::Json).then_some(Kind::String);
+        let kind = (policy.fields == FieldsFormat::Json && !policy.session_keys.is_set()).then_some(Kind::String);
         let (store, filter) = (&self.codec.store, Filter { kind, ..Filter::default() });
         let (mut pages, mut has_found) = (Pages::of(Arc::new(store.clone()), (namespace, filter), PAGE, &[])?, false);
         while let Some(page) = pages.next().await {
+            let format = store.written_format();
             if !store.host.is_coordinator()
-                || wanted_paths(&store.region()).get(&namespace) != Some(&indexed_by(policy))
+                || wanted_paths(&store.region(), format).get(&namespace) != Some(&indexed_by(policy, format))
             {
                 return Err("`user_path` or the region's coordinator changed during indexing".into());
             }
@@ -172,25 +186,49 @@ impl UserIndex {
             .then_some(key)
     }
 
-    /// Returns whether the session had the wrong user.
+    /// Returns whether the session had the wrong user or label.
     async fn index(&self, policy: &Policy, key: Key) -> Result<bool, Unavailable> {
         let (store, query) = (&self.codec.store, Query::Get { key: key.clone(), projection: Projection::Whole });
         let Some(view) = asking::as_session(only(store.read_directly(vec![Read { shard: None, query }]).await))? else {
             return Ok(false);
         };
-        let owner = view.owner.unwrap_or_default();
-        let Some(user) =
-            user_in(&self.codec, policy, &key, (view.kind, view.fields))?.filter(|user| *user != owner.user)
-        else {
+        let fields = Pipeline::new(self.codec.clone()).opened(&key, view.kind, view.fields)?;
+        let old = *view.owner.unwrap_or_default();
+        let mut owner = corrected(policy, key.id(), (view.kind, &fields), &old);
+        if owner == old || owner.user == old.user && store.written_format() < UNREADABLE_SINCE {
             return Ok(false);
-        };
-        // Its login read no epoch, so only clocks can tell whether it came after the user's last revocation.
-        let (revocation, now) = (revocation_of(store, key.namespace(), &user).await?, store.now_ms());
-        let is_later =
-            revocation.age_ms(&policy.rules(true), now).is_some_and(|age| now - age < view.incarnation.stamp);
-        let revocation_epoch = if is_later || revocation.counts.is_empty() { revocation.epoch() } else { 0 };
-        let op = Op::SetOwner { version: view.version, owner: Box::new(Owner { user, revocation_epoch, ..*owner }) };
-        only(store.write_within(ForwardScope::World, vec![Command::new(key, policy.rules(false), op)]).await)?;
+        }
+        if owner.user != old.user && !owner.user.is_empty() {
+            // Its login read no epoch, so only clocks can tell whether it came after the user's last revocation.
+            let (revocation, now) = (revocation_of(store, key.namespace(), &owner.user).await?, store.now_ms());
+            let is_later =
+                revocation.age_ms(&policy.rules(true), now).is_some_and(|age| now - age < view.incarnation.stamp);
+            owner.revocation_epoch = if is_later || revocation.counts.is_empty() { revocation.epoch() } else { 0 };
+        }
+        let (rules, op) =
+            (policy.rules_for([key.id()]), Op::SetOwner { version: view.version, owner: Box::new(owner) });
+        only(store.write_within(ForwardScope::World, vec![Command::new(key, rules, op)]).await)?;
         Ok(true)
     }
+}
+
+/// The owner of a stored key under the present settings. A user that was stated, and not read from the value, stays unless the value
+/// has another one.
+fn corrected(policy: &Policy, id: &[u8], (kind, fields): (Kind, &Fields), old: &Owner) -> Owner {
+    let found = formats::owner_of(policy, id, kind, fields).unwrap_or_default();
+    // No later gRPC write would remove the label.
+    let unreadable = Unreadable::of(&found).filter(|_| minted_ids::stated(id).is_none());
+    let was_read = || {
+        let any_key = Policy { session_keys: SessionKeys::default(), ..policy.clone() };
+        let is_in_hash = || formats::owner_of(&any_key, id, kind, fields).is_some_and(|it| it.user == old.user);
+        Mark::Named.of(old).is_none() && (kind == Kind::String || is_in_hash())
+    };
+    let is_outdated = !policy.is_session(id) || unreadable == Some(Unreadable::User);
+    let mut owner = match found.user {
+        user if !user.is_empty() => Owner { user, ..old.clone() },
+        _ if is_outdated && !old.user.is_empty() && was_read() => Owner::default(),
+        _ => old.clone(),
+    };
+    Unreadable::set(unreadable.filter(|_| owner.user.is_empty()), &mut owner);
+    owner
 }

@@ -123,7 +123,7 @@ async fn resume(backend: &Arc<dyn Backend>, found: Stamp, from: Key, departure: 
             // The new id may be among the writes that are still to be reconciled.
             let is_final = backend.world().is_some_and(|world| world.members().all(|home| home.is_reconciled()));
             let (region, op) = (backend.region(), Op::Move { step: MoveStep::LogOut { renamed_at: since } });
-            let rules = region.namespaces.get(&to.namespace()).map_or(rules, |it| it.policy.rules(false));
+            let rules = region.namespaces.get(&to.namespace()).map_or(rules, |it| it.policy.rules_for([to.id()]));
             let outcome = backend.write_one(Command::new(to.clone(), rules, op)).await?;
             if outcome == Outcome::Count(1) || outcome == Outcome::Count(0) && is_final {
                 rename.step(from, MoveStep::Close { version }).await?;

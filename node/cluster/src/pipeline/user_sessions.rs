@@ -6,7 +6,7 @@ use crate::{
     host::Host,
     rpc::{Handlers, forwarding::WireResult, remote},
 };
-use sojourn_core::{NamespaceId, RegionId, Slot, logins::is_mark, query::Line};
+use sojourn_core::{NamespaceId, RegionId, Slot, logins::is_reserved, query::Line};
 use std::sync::Arc;
 
 pub(super) async fn ask(
@@ -23,7 +23,7 @@ pub(crate) fn serve_remote(store: &Store, handlers: &mut Handlers) {
         // Labels are contents, which such a namespace shows to no other area. Its own area lists them from replicas.
         if store.host.region().namespaces.get(&namespace).is_none_or(|it| it.policy.refuses_abroad()) {
             let owners = found.iter_mut().flatten().filter_map(|line| line.view.owner.as_mut());
-            owners.for_each(|owner| owner.labels.retain(|name, _| is_mark(name)));
+            owners.for_each(|owner| owner.labels.retain(|name, _| is_reserved(name)));
         }
         Ok(WireResult(found))
     });

@@ -4,7 +4,7 @@ use super::{Edition, apply_context::ApplyContext, bans::Ban, streams::told_as};
 use crate::{
     command::{Outcome, Refusal},
     ids::{Key, NEVER},
-    logins::{Mark, is_mark, user_of},
+    logins::{Mark, Unreadable, is_mark, user_of},
     session::{Fields, Life, Owner, Record},
 };
 
@@ -67,6 +67,9 @@ impl ApplyContext<'_> {
         });
         let Some(mut owner) = named.cloned() else { return found };
         owner.labels.extend(found.into_iter().flat_map(|found| found.labels));
+        if self.state.edition >= Edition::Format15 {
+            Unreadable::set(None, &mut owner);
+        }
         Some(owner)
     }
 

@@ -75,6 +75,7 @@ mod tests {
             ("max_sessions_per_user", "5"),
             ("max_lifetime", "12h"),
             ("db", "3"),
+            ("session_keys", "sess:?{32},!*_LOCK"),
             ("fields", "json"),
             ("user_path", "passport.user"),
             ("guest_ids", "0,-1,anonymous"),

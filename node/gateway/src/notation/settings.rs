@@ -1,7 +1,10 @@
 //! The table of all settings of a namespace. Flags, help texts, JSON and tables are generated from it.
 
 use super::{Setting, parse_duration, parse_size, show_duration, show_size};
-use sojourn_core::policy::{Abroad, AfterDestroy, ConcurrentSaves, Consistency, FieldsFormat, LogoutAck, Reads, Stay};
+use sojourn_core::{
+    policy::{Abroad, AfterDestroy, ConcurrentSaves, Consistency, FieldsFormat, LogoutAck, Reads, Stay},
+    session_keys::SessionKeys,
+};
 use std::collections::BTreeMap;
 
 const DURATION: &str = "a duration such as 30m or 14d";
@@ -163,9 +166,17 @@ pub const SETTINGS: &[Setting] = &[
         },
     },
     Setting {
+        name: "session_keys",
+        value: "GLOBS",
+        help: "Keys that are sessions, such as sess:*,!*_LOCK; other keys get no user, timeouts or late-save rules; empty for all keys",
+        form: "globs of up to 1KiB in all, separated by commas, at least one of them without the ! that excludes keys",
+        show: |policy| policy.session_keys.to_string(),
+        set: |policy, text| put(&mut policy.session_keys, SessionKeys::parse(text)),
+    },
+    Setting {
         name: "fields",
         value: "opaque|json|auto",
-        help: "Value format; json enables the paths for the user, labels and redacted fields; auto also finds the user and labels in pickle, PHP, MessagePack and hashes",
+        help: "Value format; json enables the paths for the user, labels and redacted fields; auto also finds the user and labels in pickle, PHP, MessagePack, Marshal, Java objects and hashes",
         form: "opaque, json or auto",
         show: |policy| word(&FIELDS, policy.fields),
         set: |policy, text| put(&mut policy.fields, meaning(&FIELDS, text)),

@@ -52,7 +52,8 @@ pub fn plan(call: &Call<'_>, number: u32, replace: bool) -> Planned {
                 }
                 // Nothing is written if there is a session that may not be replaced.
                 let read = if replace { Vec::new() } else { vec![(to.clone(), None)] };
-                let steps = vec![(to, restored(&server, &namespace, view.kind, fields, expiry, true)?)];
+                let op = restored(&server, &namespace, to.id(), view.kind, fields, expiry, true)?;
+                let steps = vec![(to, op)];
                 drafting::write(&Writer { server, namespace }, Changes { read, steps }).await?
             }
         };

@@ -9,7 +9,6 @@ use crate::{
     session::{DATABASES, OTHER_PASSWORD, Session},
 };
 use sojourn_core::{
-    migration::Moving,
     policy::{Namespace, Policy},
     region::{DEFAULT_NAMESPACE, RegionCommand},
 };
@@ -52,8 +51,8 @@ fn select(call: &mut Call<'_>) -> Planned {
     call.ok()
 }
 
-/// The command that makes a namespace for a database of Redis that nobody has used so far, with the settings of the default
-/// namespace. Its numbers are in the URLs of many applications. `None` if it is there, or no such one is made.
+/// The command that makes a namespace for a database of Redis that nobody has used so far, with [settings](Policy::inherited) of the
+/// default namespace. Its numbers are in the URLs of many applications. `None` if it is there, or no such one is made.
 ///
 /// # Errors
 /// The client may not use it.
@@ -72,12 +71,7 @@ pub fn missing_database(session: &Session, number: u32) -> Result<Option<RegionC
     if !may_enter {
         return Err(OTHER_PASSWORD);
     }
-    let policy = Policy {
-        database: Some(number),
-        password_hash: String::new(),
-        moving: Moving::default(),
-        ..default.policy.clone()
-    };
+    let policy = Policy { database: Some(number), ..default.policy.inherited() };
     Ok(Some(RegionCommand::CreateNamespace { name, policy }))
 }
 

@@ -63,7 +63,7 @@ fn check_hint(value: i64, is_freq: bool) -> Result<(), Error> {
 fn restore_value(call: &mut Call<'_>, absolute: bool, replace: bool) -> Planned {
     let expiry = expiry(call, absolute)?;
     let (kind, fields) = rdb::restore(call.args.at(3)).map_err(|error| Error::from(format!("ERR {error}")))?;
-    let op = restored(call.server, call.namespace()?, kind, fields, expiry, replace)?;
+    let op = restored(call.server, call.namespace()?, call.args.at(1), kind, fields, expiry, replace)?;
     if kind == Kind::List { lists::write(call, op, tell_restored) } else { call.write(op, tell_restored) }
 }
 
@@ -92,19 +92,22 @@ fn expiry(call: &Call<'_>, absolute: bool) -> Result<Expiry, Error> {
 pub fn restored(
     server: &Server,
     namespace: &SelectedNamespace,
+    id: &[u8],
     kind: Kind,
     fields: Fields,
     expiry: Expiry,
     replace: bool,
 ) -> Result<Op, Error> {
     let fields = match kind {
-        Kind::String => match namespace_policy::string_value(server, namespace, fields.get(b"").unwrap_or_default())? {
-            (value, None) => Fields::value(value),
-            (value, owner) => {
-                let condition = if replace { Condition::Always } else { Condition::IfAbsent };
-                return Ok(Op::Set { value, expiry, condition, get: false, owner });
+        Kind::String => {
+            match namespace_policy::string_value(server, namespace, id, fields.get(b"").unwrap_or_default())? {
+                (value, None) => Fields::value(value),
+                (value, owner) => {
+                    let condition = if replace { Condition::Always } else { Condition::IfAbsent };
+                    return Ok(Op::Set { value, expiry, condition, get: false, owner });
+                }
             }
-        },
+        }
         Kind::Hash => namespace_policy::hash_fields(server, namespace, fields.iter())?,
         Kind::Set | Kind::SortedSet | Kind::List => fields,
     };

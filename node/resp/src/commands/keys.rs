@@ -6,6 +6,7 @@ use crate::{
     command_plan::{self, Plan, Planned, Tell, replying, tell_count, tell_ok, tell_total},
     command_table::{ALL_KEYS, GENERIC, NO_KEYS, SECOND_KEY, SERVER, Spec, TWO_KEYS, flag::*},
     error::{self, Error, SYNTAX},
+    namespace_policy,
     writer::Writer,
 };
 use sojourn_cluster::backend::LAST_USE_SINCE;
@@ -193,6 +194,7 @@ fn copy(call: &mut Call<'_>) -> Planned {
         return Err(Error::new("ERR source and destination objects are the same"));
     }
     if !in_one_shard(call, &from, &to) {
+        namespace_policy::check_source_is_session(call.namespace()?, &from, &to)?;
         return Ok(Plan::task(cross_shard::copy(Writer::new(call)?, from, to, replace)));
     }
     call.write(Op::Copy { to, replace }, |reply, results| {

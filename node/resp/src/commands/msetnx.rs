@@ -30,7 +30,8 @@ pub fn msetnx(call: &mut Call<'_>) -> Planned {
     }
     if shards.len() > 1 {
         // What is taken back could not be created again.
-        if call.namespace()?.rules.refuse_after_destroy {
+        let ids = shards.values().flatten().map(|(key, _)| key.id());
+        if call.namespace()?.policy.rules_for(ids).refuse_after_destroy {
             return Err(CROSS_SLOT);
         }
         return Ok(Plan::task(set_apart(Writer::new(call)?, shards.into_values().collect())));

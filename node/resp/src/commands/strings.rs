@@ -168,12 +168,12 @@ fn save(call: &Call<'_>, value: &[u8], options: SetOptions) -> Planned {
     let tell: Tell = if options.get { tell_bytes } else { tell_ok_or_null };
     match saves::plan(call, value, options, tell)? {
         Some(plan) => Ok(plan),
-        None => call.write(set_op(call, value, options)?, tell),
+        None => call.write(set_op(call, call.args.at(1), value, options)?, tell),
     }
 }
 
-fn set_op(call: &Call<'_>, value: &[u8], options: SetOptions) -> Result<Op, Error> {
-    let (value, owner) = namespace_policy::string_value(call.server, call.namespace()?, value)?;
+fn set_op(call: &Call<'_>, id: &[u8], value: &[u8], options: SetOptions) -> Result<Op, Error> {
+    let (value, owner) = namespace_policy::string_value(call.server, call.namespace()?, id, value)?;
     Ok(options.op(value, owner))
 }
 
@@ -185,7 +185,10 @@ fn setex(call: &Call<'_>, unit: Unit) -> Planned {
 }
 
 fn setnx(call: &mut Call<'_>) -> Planned {
-    call.write(set_op(call, call.args.at(2), SetOptions { condition: Condition::IfAbsent, ..PLAIN })?, tell_count)
+    call.write(
+        set_op(call, call.args.at(1), call.args.at(2), SetOptions { condition: Condition::IfAbsent, ..PLAIN })?,
+        tell_count,
+    )
 }
 
 fn getex(call: &mut Call<'_>) -> Planned {
@@ -271,7 +274,7 @@ pub fn pairs(call: &Call<'_>) -> Result<Vec<(Key, Op)>, Error> {
     if call.args.len().is_multiple_of(2) {
         return Err(error::wrong_arity(call.spec.name));
     }
-    let pair = |at| Ok((call.key(at)?, set_op(call, call.args.at(at + 1), PLAIN)?));
+    let pair = |at| Ok((call.key(at)?, set_op(call, call.args.at(at), call.args.at(at + 1), PLAIN)?));
     (1..call.args.len()).step_by(2).map(pair).collect()
 }
 

@@ -108,8 +108,9 @@ fn log_out(call: &mut Call<'_>) -> Planned {
     };
     Ok(Plan::task(async move {
         let ended = user_sessions::end(&*backend, namespace, &user, &selection).await?;
-        if !ended.has_sessions {
-            user_lookup::check(&*backend, namespace).await?;
+        // A handle comes from a listing, so its session has a known user.
+        if !ended.has_sessions || matches!(selection, Selection::Except(_)) {
+            user_lookup::check_ended(&*backend, namespace, ended.has_sessions).await?;
         }
         replying(move |reply| reply.count(ended.count))
     }))
@@ -143,7 +144,7 @@ fn resume(call: &mut Call<'_>) -> Planned {
 fn create(call: &Call<'_>, value: &[u8], condition: Condition) -> Planned {
     check_own_store(call)?;
     let expiry = expire::positive(call, 2, Unit::SECONDS)?;
-    let (value, owner) = namespace_policy::string_value(call.server, call.namespace()?, value)?;
+    let (value, owner) = namespace_policy::string_value(call.server, call.namespace()?, call.args.at(1), value)?;
     call.write(Op::Set { value, expiry, condition, get: false, owner }, tell_count)
 }
 

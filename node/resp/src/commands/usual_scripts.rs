@@ -55,7 +55,8 @@ fn write(call: &Call<'_>, op: Op, tell: Tell) -> Planned {
 }
 
 fn acquire(call: &Call<'_>, expiry: Expiry) -> Result<Op, Error> {
-    let (value, owner) = namespace_policy::string_value(call.server, call.namespace()?, call.args.at(FIRST))?;
+    let (value, owner) =
+        namespace_policy::string_value(call.server, call.namespace()?, call.args.at(3), call.args.at(FIRST))?;
     Ok(Op::Set { value, expiry, condition: Condition::IfAbsent, get: false, owner })
 }
 

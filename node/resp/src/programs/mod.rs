@@ -155,7 +155,7 @@ impl Program {
         let requests =
             Requests { is_resp3: self.protocol == Protocol::Resp3, words: self.requests.iter().map(words).collect() };
         let op = Op::Run { watched: self.watched.clone(), keys: self.keys.clone(), program: encode(&requests).into() };
-        Command::new(self.keys[0].clone(), self.writer.namespace.rules, op)
+        Command::new(self.keys[0].clone(), self.writer.namespace.rules_for(&self.keys[0], &op), op)
     }
 
     /// Reads the outcome of [`Self::command`].

@@ -58,7 +58,7 @@ pub fn plan(call: &Call<'_>, value: &[u8], options: SetOptions, tell: Tell) -> R
         Some((marker, note, value))
     });
     let Some((marker, note, value)) = taken else { return Ok(None) };
-    let (value, owner) = namespace_policy::string_value(call.server, &writer.namespace, value.as_bytes())?;
+    let (value, owner) = namespace_policy::string_value(call.server, &writer.namespace, key.id(), value.as_bytes())?;
     let save = Save { writer, key: key.clone(), marker, note, value, owner, options };
     let protocol = call.session.protocol;
     let task = async move {
@@ -115,7 +115,7 @@ impl Save {
         let current = view.fields.get(b"").filter(|_| view.kind == Kind::String).and_then(Object::parse);
         let merged = saved.zip(current).map(|(saved, current)| merge(&self.marker, known, saved, &current));
         let (value, owner) = match &merged {
-            Some(merged) => namespace_policy::string_value(server, namespace, merged.text.as_bytes())?,
+            Some(merged) => namespace_policy::string_value(server, namespace, self.key.id(), merged.text.as_bytes())?,
             // Somebody has put something else there.
             None => (self.value.clone(), self.owner.clone()),
         };

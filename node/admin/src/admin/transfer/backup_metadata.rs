@@ -36,6 +36,9 @@ pub async fn head(node: Node) -> Json<BackupHead> {
         if known.policy.guest_ids.ids.is_empty() {
             settings.remove("guest_ids");
         }
+        if !known.policy.session_keys.is_set() {
+            settings.remove("session_keys");
+        }
         let password_hash = Some(known.policy.password_hash.clone()).filter(|hash| !hash.is_empty());
         Create { namespace, settings, password_hash }
     });

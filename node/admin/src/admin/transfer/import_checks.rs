@@ -12,6 +12,7 @@ use sojourn_cluster::backend::{
 use sojourn_core::{
     Fields, Incarnation, Key, KeyError, Kind, Owner, RegionId, Stamp, Version, View,
     control::ControlState,
+    logins,
     minted_ids::Provenance,
     policy::{Namespace, Policy},
     region::RegionState,
@@ -100,7 +101,7 @@ impl Destination<'_> {
             let user = session.user.clone().unwrap_or_default().0;
             Box::new(Owner { user, revocation_epoch: 0, labels })
         });
-        let (fields, found) = prepared(policy, kind, fields);
+        let (fields, found) = prepared(policy, &key, kind, fields);
         let (bytes, bytes_max) = (fields.bytes(), policy.size_bytes_max);
         if bytes > bytes_max {
             return Err(Reason::TooLarge { bytes, bytes_max });
@@ -124,7 +125,10 @@ impl Destination<'_> {
             owner: match (stated, found) {
                 // A backup from before `user_path` was set may have labels alone, and a revoked user must still be recognized.
                 (Some(stated), Some(found)) if stated.user.is_empty() => {
-                    Some(Box::new(Owner { user: found.user, ..*stated }))
+                    let unreadable = logins::Unreadable::of(&found);
+                    let mut owner = Owner { user: found.user, ..*stated };
+                    logins::Unreadable::set(unreadable, &mut owner);
+                    Some(Box::new(owner))
                 }
                 (stated, found) => stated.or(found),
             },
@@ -153,8 +157,8 @@ impl Destination<'_> {
 }
 
 /// The fields without those that the namespace never stores, and the owner if it finds that in values.
-fn prepared(policy: &Policy, kind: Kind, fields: Fields) -> (Fields, Option<Box<Owner>>) {
-    let owner = formats::owner_of(policy, kind, &fields).filter(|owner| *owner != Owner::default());
+fn prepared(policy: &Policy, key: &Key, kind: Kind, fields: Fields) -> (Fields, Option<Box<Owner>>) {
+    let owner = formats::owner_of(policy, key.id(), kind, &fields).filter(|owner| *owner != Owner::default());
     (redaction::session(policy, kind, fields), owner.map(Box::new))
 }
 

@@ -7,6 +7,7 @@ use sojourn_core::{
     Fields, Kind, Stamp, View,
     expiry::Times,
     ids::NEVER,
+    logins,
     policy::Policy,
     state::{encode_score, list_of},
 };
@@ -96,6 +97,7 @@ impl PortableSession {
     /// The session with this id in the given world.
     pub fn of(id: &[u8], view: &View, world: u128) -> Self {
         let owner = view.owner.as_deref();
+        let labels = owner.iter().flat_map(|owner| &owner.labels).map(|(name, value)| (&**name, &**value));
         let user = owner.filter(|owner| !owner.user.is_empty());
         let has_idle_deadline = view.idle_deadline != NEVER && view.idle_timeout_ms > 0;
         let value = if view.kind == Kind::String { view.fields.get(b"") } else { None };
@@ -112,7 +114,8 @@ impl PortableSession {
             ends_at_latest: Some(Time(view.absolute_deadline)),
             idle_timeout_ms: has_idle_deadline.then_some(view.idle_timeout_ms),
             user: user.map(|owner| (&*owner.user).into()),
-            labels: owner.iter().flat_map(|owner| &owner.labels).map(|(name, value)| (&**name, &**value)).collect(),
+            // An import finds out for itself what it can read.
+            labels: labels.filter(|(name, _)| *name != logins::Unreadable::LABEL).collect(),
             revocation_epoch: user.map(|owner| owner.revocation_epoch),
             world: user.map(|_| format!("{world:x}")),
             area: None,

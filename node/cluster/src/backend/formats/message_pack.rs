@@ -1,6 +1,7 @@
 //! MessagePack, the default of Flask-Session.
 
-use super::{Found, Input};
+use super::{Found, Input, path::Node};
+use std::borrow::Cow;
 
 /// A scalar, or the head of a container with its length.
 enum Token<'a> {
@@ -9,6 +10,7 @@ enum Token<'a> {
     Flag(bool),
     Map(u64),
     List(u64),
+    Null,
     Other,
 }
 
@@ -17,20 +19,29 @@ pub(super) fn is_one_value(value: &[u8]) -> bool {
     skip(input, 1).is_some() && input.0.is_empty()
 }
 
-pub(super) fn find(value: &[u8], path: &str) -> Option<Found> {
-    let input = &mut Input(value);
-    for step in path.split('.') {
-        if !enter(input, step)? {
-            return Some(Found::Nothing);
-        }
+/// The rest of a value, from one of its items on.
+#[derive(Clone, Copy)]
+pub(super) struct MessagePack<'a>(pub &'a [u8]);
+
+impl<'a> Node<'a> for MessagePack<'a> {
+    fn member(self, name: &str) -> Option<Option<Self>> {
+        let input = &mut Input(self.0);
+        Some(enter(input, name)?.then_some(Self(input.0)))
     }
-    Some(match token(input)? {
-        Token::Text(text) => Found::Text(text.into()),
-        Token::Integer(number) => Found::display(number),
-        Token::Flag(flag) => Found::scalar(flag),
-        Token::Map(1..) => Found::Object,
-        Token::Map(0) | Token::List(_) | Token::Other => Found::Nothing,
-    })
+
+    fn text(self) -> Option<Cow<'a, [u8]>> {
+        if let Token::Text(text) = token(&mut Input(self.0))? { Some(text.into()) } else { None }
+    }
+
+    fn found(self) -> Option<Found> {
+        Some(match token(&mut Input(self.0))? {
+            Token::Text(text) => Found::Text(text.into()),
+            Token::Integer(number) => Found::display(number),
+            Token::Flag(flag) => Found::scalar(flag),
+            Token::Map(0) | Token::List(0) | Token::Null => Found::Nothing,
+            Token::Map(_) | Token::List(_) | Token::Other => Found::Object,
+        })
+    }
 }
 
 /// Moves to a member of the next value. Returns whether there is one.
@@ -78,7 +89,7 @@ fn token<'a>(input: &mut Input<'a>) -> Option<Token<'a>> {
         0x80..=0x8f => Token::Map((marker & 0x0f).into()),
         0x90..=0x9f => Token::List((marker & 0x0f).into()),
         0xa0..=0xbf => Token::Text(input.take((marker & 0x1f).into())?),
-        0xc0 => Token::Other,
+        0xc0 => Token::Null,
         0xc1 => return None,
         0xc2 | 0xc3 => Token::Flag(marker == 0xc3),
         0xc4..=0xc6 => Token::Text(input.big_endian(width(0xc4)).and_then(|length| input.take(length))?),

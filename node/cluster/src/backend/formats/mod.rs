@@ -1,31 +1,45 @@
-//! Finds a session's user and labels in what frameworks store: JSON, pickle, PHP's formats, MessagePack and hashes.
+//! Finds a session's user and labels in what frameworks store: JSON, pickle, PHP's formats, MessagePack, Ruby's Marshal, Java's
+//! serialized objects, and hashes.
 //!
 //! The readers only follow a path through the bytes: they execute nothing, and step over whatever else is there. Libraries for these
 //! formats build the whole value, and fail on an unknown class or deep nesting. A user who can bring such a thing into a session
-//! would then escape revocation. No reader recurses on its input, and time and memory are linear in its size.
+//! would then escape revocation. Time and memory are linear in the size of the input. Only the readers of Marshal and Java recurse on
+//! it, to a fixed depth.
 
+pub mod frameworks;
+mod graph;
+mod ids;
+mod java;
 mod json_path;
+mod marshal;
 mod message_pack;
+mod owner;
+mod path;
 mod php;
 mod pickle;
+pub mod setup;
 #[cfg(test)]
 mod tests;
 
-use sojourn_core::{
-    Fields, Kind, Owner,
-    policy::{FieldsFormat, Policy},
-};
+pub use owner::{find_in, hash_changes, is_guest, is_reloaded, owner_of, owner_of_value};
+
+use graph::Graph;
+use json_path::Json;
+use message_pack::MessagePack;
+use path::{Node, follow};
+use php::Php;
+use sojourn_core::policy::FieldsFormat;
 
 /// What a value has at a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Found {
-    /// A string or an integer. Only these name a user.
+    /// A string, an integer, or an object that stands for one, such as a UUID. Only these name a user.
     Text(Box<[u8]>),
     /// A boolean, or a number with a fraction. It can be a label.
     Scalar(Box<[u8]>),
-    /// A map or object that is not empty.
+    /// Anything else that is not empty.
     Object,
-    /// Nothing, or something else.
+    /// No such member, null, or an empty map or list.
     Nothing,
 }
 
@@ -37,28 +51,13 @@ impl Found {
     fn scalar(value: impl ToString) -> Self {
         Self::Scalar(value.to_string().into_bytes().into())
     }
-
-    /// Empty for none.
-    fn into_label(self) -> Box<[u8]> {
-        match self {
-            Self::Text(text) | Self::Scalar(text) => text,
-            Self::Object | Self::Nothing => Box::default(),
-        }
-    }
-
-    /// Empty for none.
-    fn into_user(self, policy: &Policy) -> Box<[u8]> {
-        match self {
-            Self::Text(text) if !policy.guest_ids.contains(&text) => text,
-            Self::Text(_) | Self::Scalar(_) | Self::Object | Self::Nothing => Box::default(),
-        }
-    }
 }
 
 /// A value whose format its first bytes have shown.
 enum Document<'a> {
     Json(&'a [u8]),
-    Pickle(pickle::Pickle<'a>),
+    /// With the name of its format.
+    Graph(&'static str, Graph<'a>),
     MessagePack(&'a [u8]),
     Php(&'a [u8]),
 }
@@ -72,18 +71,27 @@ impl<'a> Document<'a> {
             (FieldsFormat::Auto, _) if is_disguised_php(value) => Some(Self::Php(value)),
             _ if matches!(value.trim_ascii_start(), [b'{' | b'[', ..]) => Some(Self::Json(value)),
             (FieldsFormat::Json, _) => None,
-            (_, [0x80, 2..=5, ..]) => pickle::Pickle::read(value).map(Self::Pickle),
+            (_, [0x80, 2..=5, ..]) => Some(Self::Graph("pickle", pickle::read(value)?)),
             (_, [0x80..=0x8f | 0xde | 0xdf, ..]) => Some(Self::MessagePack(value)),
+            (_, [0x04, 0x08, ..] | [0xac, 0xed, ..]) => {
+                Self::of_objects(value).or_else(|| php::is_session(value).then_some(Self::Php(value)))
+            }
             _ => Some(Self::Php(value)),
         }
     }
 
-    fn find(&self, path: &str) -> Option<Found> {
+    /// A value of Ruby or Java. A PHP session may start like one, but goes on after it.
+    fn of_objects(value: &'a [u8]) -> Option<Self> {
+        let marshal = marshal::read(value).map(|graph| Self::Graph("Marshal", graph));
+        marshal.or_else(|| Some(Self::Graph("Java", java::read(value)?)))
+    }
+
+    fn find(&self, format: FieldsFormat, path: &str) -> Option<Found> {
         match self {
-            Self::Json(value) => json_path::find(value, path),
-            Self::Pickle(pickle) => pickle.find(path),
-            Self::MessagePack(value) => message_pack::find(value, path),
-            Self::Php(value) => php::find(value, path),
+            Self::Json(value) => json_path::find(value, format, path),
+            Self::Graph(_, graph) => follow(Some(graph.root()).filter(|root| root.is_container())?, format, path),
+            Self::MessagePack(value) => follow(MessagePack(value), format, path),
+            Self::Php(value) => follow(Php::of(value), format, path),
         }
     }
 }
@@ -99,71 +107,34 @@ fn is_disguised_php(value: &[u8]) -> bool {
 
 /// What a value has at a path; `None` if it is no map or list in a format that is read.
 pub fn find(format: FieldsFormat, value: &[u8], path: &str) -> Option<Found> {
-    Document::of(format, value)?.find(path)
+    Document::of(format, value)?.find(format, path)
 }
 
-/// The user and labels in a string. Both are empty if it has none.
-pub fn owner_of_value(policy: &Policy, value: &[u8]) -> Owner {
-    let document = Document::of(policy.fields, value);
-    owner_by(policy, |path| document.as_ref()?.find(path))
+/// The name of a value's format; `None` if it is no map or list in a format that is read.
+fn format_name(value: &[u8]) -> Option<&'static str> {
+    let document = Document::of(FieldsFormat::Auto, value)?;
+    document.find(FieldsFormat::Auto, "").map(|_| match document {
+        Document::Json(_) => "JSON",
+        Document::Graph(name, _) => name,
+        Document::MessagePack(_) => "MessagePack",
+        Document::Php(_) => "PHP",
+    })
 }
 
-/// The same for a whole session; `None` if the namespace does not read sessions of this kind.
-pub fn owner_of(policy: &Policy, kind: Kind, fields: &Fields) -> Option<Owner> {
-    match kind {
-        Kind::String if policy.fields.reads_json() => Some(owner_of_value(policy, fields.get(b"")?)),
-        Kind::Hash if policy.fields == FieldsFormat::Auto => {
-            Some(owner_by(policy, |path| in_hash(fields, path).filter(|found| *found != Found::Text(Box::default()))))
-        }
-        _ => None,
-    }
-}
-
-/// Whether visitors may be indexed under this name: since before it became a guest id, or by a release before 0.7.0, which took
-/// booleans for users. Their next save removes it.
-pub fn is_guest(policy: &Policy, user: &[u8]) -> bool {
-    policy.guest_ids.contains(user) || policy.reads_users() && matches!(user, b"false" | b"true")
-}
-
-fn owner_by(policy: &Policy, at: impl Fn(&str) -> Option<Found>) -> Owner {
-    let user =
-        Some(&*policy.user_path).filter(|path| !path.is_empty()).and_then(&at).map(|found| found.into_user(policy));
-    let labels = policy.label_paths.iter().filter_map(|(label, path)| match at(path)? {
-        Found::Text(text) | Found::Scalar(text) => Some((label.as_bytes().into(), text)),
-        Found::Object | Found::Nothing => None,
-    });
-    Owner { user: user.unwrap_or_default(), revocation_epoch: 0, labels: labels.collect() }
-}
-
-/// The user and labels that a write of some fields of a hash changes, as in [`sojourn_core::Op::HashSetOwned`]; `None` if it changes
-/// neither. Pass removed fields with empty values.
-pub fn hash_changes(policy: &Policy, fields: &Fields) -> Option<(Option<Box<[u8]>>, Fields)> {
-    if policy.fields != FieldsFormat::Auto {
-        return None;
-    }
-    let user = policy.reads_users().then(|| in_hash(fields, &policy.user_path)).flatten();
-    let user = user.map(|found| found.into_user(policy));
-    let labels = policy
-        .label_paths
-        .iter()
-        .filter_map(|(label, path)| Some((label.as_bytes().into(), in_hash(fields, path)?.into_label())));
-    let labels = Fields::from_pairs(labels);
-    (user.is_some() || !labels.is_empty()).then_some((user, labels))
-}
-
-/// The field that the whole path names, or else what the rest of the path finds in the field of its first step. `None` if there is
-/// neither field.
-fn in_hash(fields: &Fields, path: &str) -> Option<Found> {
-    if let Some(value) = fields.get(path.as_bytes()) {
-        // Many libraries encode each field as JSON.
-        return Some(match serde_json::from_slice::<Option<String>>(value) {
-            Ok(text) => text.map_or(Found::Nothing, Found::display),
-            Err(_) if matches!(value, b"false" | b"true") => Found::Scalar(value.into()),
-            Err(_) => Found::Text(value.into()),
-        });
-    }
-    let (name, rest) = path.split_once('.')?;
-    Some(find(FieldsFormat::Auto, fields.get(name.as_bytes())?, rest).unwrap_or(Found::Nothing))
+/// What a field of a hash holds. Libraries store it as it is, or serialize each field by itself.
+fn found_in_field(value: &[u8]) -> Option<Found> {
+    let is_json = || serde_json::from_slice::<serde::de::IgnoredAny>(value).is_ok();
+    let found = match value {
+        b"" | b"null" => Found::Nothing,
+        b"false" | b"true" => Found::Scalar(value.into()),
+        [b'"' | b'{' | b'[', ..] if is_json() => Json(value.trim_ascii()).found()?,
+        [0x80, 2..=5, .., b'.'] => pickle::read(value)?.root().found()?,
+        _ if value.starts_with(java::MAGIC) => java::read(value)?.root().found()?,
+        _ if php::is_one_value(value) => Php::Value(value).found()?,
+        // A binary id may start like Marshal.
+        _ => marshal::read(value).map_or(Some(Found::Text(value.into())), |graph| graph.root().found())?,
+    };
+    Some(if found == Found::Text(Box::default()) { Found::Nothing } else { found })
 }
 
 /// The unread part of a value. Its methods return `None` at the end.

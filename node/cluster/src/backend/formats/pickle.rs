@@ -2,79 +2,36 @@
 //!
 //! A pickle is a program for a stack machine. This follows only its stack: a call yields an empty container, and nothing is imported.
 
-use super::{Found, Input};
+use super::{
+    Input,
+    graph::{CAPACITY, Graph, ITEMS_MAX, Value},
+};
 
-/// Bounds the memory for one value. No value within the default `size_max` has more.
-const OPCODES_MAX: usize = 1 << 20;
-
-/// Enough for a usual session, whose vectors then never grow.
-const CAPACITY: usize = 64;
-
-#[derive(Clone, Copy)]
-enum Value<'a> {
-    Text(&'a [u8]),
-    Integer(i64),
-    Flag(bool),
-    /// A dict, list, tuple or object, by the number of the opcode that made it.
-    Container(usize),
-    Other,
+pub(super) fn read(value: &[u8]) -> Option<Graph<'_>> {
+    let (stack, memo) = (Vec::with_capacity(CAPACITY), Vec::with_capacity(CAPACITY));
+    let mut pickle = Pickle { stack, marks: Vec::new(), memo, graph: Graph::new() };
+    let input = &mut Input(value);
+    for number in 0..ITEMS_MAX {
+        match input.byte()? {
+            b'.' => {
+                pickle.graph.root = pickle.stack.pop()?;
+                return Some(pickle.graph);
+            }
+            opcode => pickle.step(opcode, number, input)?,
+        }
+    }
+    None
 }
 
-/// A member of a container. Those of lists have no key.
-struct Member<'a> {
-    container: usize,
-    key: Option<Value<'a>>,
-    value: Value<'a>,
-}
-
-pub(super) struct Pickle<'a> {
+/// A container has the number of the opcode that made it.
+struct Pickle<'a> {
     stack: Vec<Value<'a>>,
     marks: Vec<usize>,
     memo: Vec<Value<'a>>,
-    /// One flat list, so that neither nesting nor cycles matter.
-    members: Vec<Member<'a>>,
+    graph: Graph<'a>,
 }
 
 impl<'a> Pickle<'a> {
-    pub fn read(value: &'a [u8]) -> Option<Self> {
-        let (stack, memo) = (Vec::with_capacity(CAPACITY), Vec::with_capacity(CAPACITY));
-        let mut pickle = Self { stack, marks: Vec::new(), memo, members: Vec::with_capacity(CAPACITY) };
-        let input = &mut Input(value);
-        for number in 0..OPCODES_MAX {
-            match input.byte()? {
-                b'.' => return Some(pickle),
-                opcode => pickle.step(opcode, number, input)?,
-            }
-        }
-        None
-    }
-
-    pub fn find(&self, path: &str) -> Option<Found> {
-        let root @ Value::Container(_) = *self.stack.last()? else { return None };
-        Some(match path.split('.').try_fold(root, |value, step| self.member(value, step)) {
-            Some(Value::Text(text)) => Found::Text(text.into()),
-            Some(Value::Integer(number)) => Found::display(number),
-            Some(Value::Flag(flag)) => Found::scalar(flag),
-            Some(Value::Container(id)) if self.members_of(id).any(|member| member.key.is_some()) => Found::Object,
-            _ => Found::Nothing,
-        })
-    }
-
-    fn members_of(&self, id: usize) -> impl Iterator<Item = &Member<'a>> {
-        self.members.iter().filter(move |member| member.container == id)
-    }
-
-    fn member(&self, of: Value<'a>, step: &str) -> Option<Value<'a>> {
-        let Value::Container(id) = of else { return None };
-        let found = self.members_of(id).enumerate().find(|(index, member)| match member.key {
-            Some(Value::Text(name)) => name == step.as_bytes(),
-            Some(Value::Integer(number)) => step.parse() == Ok(number),
-            Some(_) => false,
-            None => step.parse() == Ok(*index),
-        });
-        found.map(|(_, member)| member.value)
-    }
-
     fn step(&mut self, opcode: u8, number: usize, input: &mut Input<'a>) -> Option<()> {
         let height = self.stack.len();
         match opcode {
@@ -83,8 +40,14 @@ impl<'a> Pickle<'a> {
             0x95 => _ = input.take(8)?,
             // MARK
             b'(' => self.marks.push(height),
-            // POP, BUILD
-            b'0' | b'b' => _ = self.stack.pop()?,
+            // POP
+            b'0' => _ = self.stack.pop()?,
+            // BUILD
+            b'b' => {
+                if let (Value::Container(state), Value::Container(object)) = (self.stack.pop()?, *self.stack.last()?) {
+                    self.graph.states.push((object, state));
+                }
+            }
             // POP_MARK, ADDITEMS
             b'1' | 0x90 => self.stack.truncate(self.marks.pop()?),
             // MEMOIZE, BINPUT, LONG_BINPUT
@@ -102,9 +65,17 @@ impl<'a> Pickle<'a> {
             // TUPLE1 to TUPLE3; TUPLE, FROZENSET, OBJ
             0x85..=0x87 => self.collect(height.checked_sub((opcode - 0x84).into())?, number)?,
             b't' | 0x91 | b'o' => self.marks.pop().and_then(|from| self.collect(from, number))?,
-            // REDUCE, NEWOBJ, STACK_GLOBAL, NEWOBJ_EX
-            b'R' | 0x81 | 0x93 | 0x92 => {
-                self.stack.truncate(height.checked_sub(if opcode == 0x92 { 3 } else { 2 })?);
+            // STACK_GLOBAL
+            0x93 => {
+                let (Value::Text(name), _module) = (self.stack.pop()?, self.stack.pop()?) else { return None };
+                self.stack.push(Value::Class(name));
+            }
+            // REDUCE, NEWOBJ, NEWOBJ_EX
+            b'R' | 0x81 | 0x92 => {
+                let from = height.checked_sub(if opcode == 0x92 { 3 } else { 2 })?;
+                let class = if let Value::Class(name) = self.stack[from] { name } else { b"" };
+                self.graph.classes.push((number, class));
+                self.stack.truncate(from);
                 self.stack.push(Value::Container(number));
             }
             // EMPTY_DICT, EMPTY_LIST, EMPTY_TUPLE, EMPTY_SET
@@ -125,7 +96,7 @@ impl<'a> Pickle<'a> {
         let mut items = self.stack.drain(from..);
         while let Some(first) = items.next() {
             let (key, value) = if has_keys { (Some(first), items.next()?) } else { (None, first) };
-            self.members.push(Member { container, key, value });
+            self.graph.add(container, key, value)?;
         }
         Some(())
     }
@@ -152,10 +123,10 @@ fn scalar<'a>(opcode: u8, input: &mut Input<'a>) -> Option<Value<'a>> {
         b'M' => Some(Value::Integer(input.little_endian(2)?.cast_signed())),
         // NEWTRUE, NEWFALSE, NONE, BINFLOAT
         0x88 | 0x89 => Some(Value::Flag(opcode == 0x88)),
-        b'N' => Some(Value::Other),
+        b'N' => Some(Value::Null),
         b'G' => input.take(8).map(|_| Value::Other),
         // GLOBAL, EXT1 to EXT4
-        b'c' => input.until(b'\n').and_then(|_module| input.until(b'\n')).map(|_| Value::Other),
+        b'c' => input.until(b'\n').and_then(|_module| input.until(b'\n')).map(Value::Class),
         0x82..=0x84 => input.take(1 << (opcode - 0x82)).map(|_| Value::Other),
         _ => None,
     }
@@ -164,7 +135,7 @@ fn scalar<'a>(opcode: u8, input: &mut Input<'a>) -> Option<Value<'a>> {
 /// A little-endian number in two's complement.
 fn signed(bytes: &[u8]) -> Value<'_> {
     if bytes.len() > 8 {
-        return Value::Other;
+        return Value::Signed(bytes);
     }
     let sign = -i64::from(bytes.last().is_some_and(|last| *last >= 0x80));
     Value::Integer(bytes.iter().rfold(sign, |number, byte| number << 8 | i64::from(*byte)))

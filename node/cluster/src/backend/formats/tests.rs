@@ -1,6 +1,7 @@
-use super::*;
+use super::{frameworks::FRAMEWORKS, setup::Sample, *};
+use sojourn_core::{Fields, Kind, Owner, logins::Unreadable, policy::Policy, session_keys::SessionKeys};
 
-/// Lines of a name and a value in hexadecimal, as Python, PHP and msgspec wrote it.
+/// Lines of a name and a value in hexadecimal, as Python, PHP, msgspec, Ruby and Java wrote it.
 const SAMPLES: &str = include_str!("samples.txt");
 
 fn at(value: &[u8], path: &str) -> Option<Found> {
@@ -21,8 +22,8 @@ fn paths_are_found_behind_objects_and_decoys() {
         }
         assert_eq!(find(FieldsFormat::Json, &value, "user").is_some(), name == "json");
         for length in 0..value.len() {
-            let user = at(&value[..length], "user").map(Found::into_label).unwrap_or_default();
-            assert!(user.is_empty() || *user == *"änn".as_bytes(), "{length} bytes of {name}");
+            let user = at(&value[..length], "user").unwrap_or(Found::Nothing);
+            assert!(user == Found::Nothing || user == Found::display("änn"), "{length} bytes of {name}");
         }
     }
 }
@@ -51,19 +52,20 @@ fn only_a_string_or_an_integer_that_is_no_guest_id_names_a_user() {
             [b"\x80\x04}\x8c\x02id", pickle, b"s."].concat(),
         ] {
             assert!(at(&value, "id").is_some(), "{} is unreadable", value.escape_ascii());
-            assert_eq!(&*owner_of_value(&policy, &value).user, user.as_bytes(), "{}", value.escape_ascii());
+            assert_eq!(&*owner_of_value(&policy, b"id", &value).user, user.as_bytes(), "{}", value.escape_ascii());
         }
         // A field of a hash has no type, so 0.5 may be a string.
         if json != b"0.5" {
             let fields = Fields::from_slices(vec![(b"id".as_slice(), json)]);
-            let (whole, changed) = (owner_of(&policy, Kind::Hash, &fields), hash_changes(&policy, &fields));
+            let (whole, changed) =
+                (owner_of(&policy, b"id", Kind::Hash, &fields), hash_changes(&policy, b"id", &fields));
             assert_eq!(whole.map(|owner| owner.user).as_deref(), Some(user.as_bytes()));
             assert_eq!(changed.and_then(|(user, _)| user).as_deref(), Some(user.as_bytes()));
         }
     }
-    assert_eq!(&*owner_of_value(&policy, b"id|d:7;").user, b"7");
+    assert_eq!(&*owner_of_value(&policy, b"id", b"id|d:7;").user, b"7");
     for (value, label) in [("id|b:0;", "false"), ("id|i:0;", "0"), ("{\"id\":0.5}", "0.5")] {
-        assert_eq!(*owner_of_value(&policy, value.as_bytes()).labels[b"label".as_slice()], *label.as_bytes());
+        assert_eq!(*owner_of_value(&policy, b"id", value.as_bytes()).labels[b"label".as_slice()], *label.as_bytes());
     }
 }
 
@@ -97,7 +99,7 @@ fn a_write_to_a_hash_changes_the_user_only_by_its_field() {
         ("auth", "", Some("")),
         ("cart", "7", None),
     ] {
-        let changes = hash_changes(&policy, &Fields::from_slices(vec![(name.as_bytes(), value.as_bytes())]));
+        let changes = hash_changes(&policy, b"id", &Fields::from_slices(vec![(name.as_bytes(), value.as_bytes())]));
         assert_eq!(changes.and_then(|(user, _)| user).as_deref(), user.map(str::as_bytes));
     }
 }
@@ -108,4 +110,146 @@ fn the_first_name_of_a_php_session_does_not_change_its_format() {
         assert_eq!(at(&[name, b"|N;user|i:7;"].concat(), "user"), Some(Found::display(7)), "{name:?}");
     }
     assert_eq!(at(b"\x82\xa4user\x07\xa1q\xac|N;user|i:8;", "user"), Some(Found::display(7)));
+}
+
+/// Lines of a name, a path, the user there and a value, as Python, PHP with Symfony, Ruby with Rails, and Java wrote it. The path `-`
+/// means a field of a hash. The user `-` is absent, and `?` unreadable.
+const USERS: &str = include_str!("users.txt");
+
+/// Lines of a framework, a key, a field and a value: what was stored after user 7 had logged in. `-` is empty.
+const APPLICATIONS: &str = include_str!("applications.txt");
+
+fn columns(lines: &str) -> impl Iterator<Item = ([&str; 3], Vec<u8>)> {
+    lines.lines().map(|line| {
+        let [first, second, third, value] = *Vec::from_iter(line.split(' ')) else { panic!("{line}") };
+        ([first, second, third], hex::decode(value.trim_start_matches('-')).expect("hexadecimal"))
+    })
+}
+
+fn reading(user_path: &str) -> Policy {
+    Policy { fields: FieldsFormat::Auto, user_path: user_path.to_owned(), ..Policy::default() }
+}
+
+/// The user in the notation of [`USERS`].
+fn shown(owner: Option<Owner>) -> String {
+    match owner {
+        Some(owner) if Unreadable::of(&owner).is_some() => "?".to_owned(),
+        Some(owner) if !owner.user.is_empty() => String::from_utf8_lossy(&owner.user).into_owned(),
+        _ => "-".to_owned(),
+    }
+}
+
+fn user_of(path: &str, value: &[u8]) -> String {
+    shown(match path {
+        "-" => owner_of(&reading("field"), b"id", Kind::Hash, &Fields::from_slices(vec![(b"field".as_slice(), value)])),
+        path => Some(owner_of_value(&reading(path), b"id", value)),
+    })
+}
+
+#[test]
+fn a_user_is_known_absent_or_unreadable() {
+    for ([name, path, user], value) in columns(USERS) {
+        assert_eq!(user_of(path, &value), user, "{name}");
+    }
+    let (longest, too_long) = ("x".repeat(512), format!(r#"{{"id":"{}"}}"#, "x".repeat(513)));
+    for (path, value, user) in [
+        (
+            "id",
+            r#"{"id":268169767373285577026247515079068139146,"odd":NaN}"#,
+            "268169767373285577026247515079068139146",
+        ),
+        ("warden.user.user.key.0.0", r#"{"warden":1,"warden.user.user.key":[[7],"salt"]}"#, "7"),
+        ("a.b", r#"{"a.b":8,"a":{"b":7}}"#, "7"),
+        ("a.b", r#"{"a":"{\"b\":7}"}"#, "7"),
+        ("id", &format!(r#"{{"id":"{longest}"}}"#), &longest),
+        ("id", &too_long, "?"),
+        ("id", r#"{"id":[7]}"#, "?"),
+        ("id", r#"{"id":7.5}"#, "?"),
+        ("id", r#"{"id":{ }}"#, "-"),
+        ("id", "id|R:2;", "?"),
+        ("me.id", "me|r:2;", "?"),
+        ("id", "[not JSON", "?"),
+        ("id", "42", "-"),
+        ("id", "", "-"),
+        ("-", r#"{"id":7}"#, "?"),
+        ("-", "i:7;", "7"),
+    ] {
+        assert_eq!(user_of(path, value.as_bytes()), user, "{value}");
+    }
+}
+
+#[test]
+fn what_is_nested_too_deeply_to_read_is_not_taken_for_anonymous() {
+    let marshal = [b"\x04\x08{\x06:\x06a".as_slice(), &b"[\x06".repeat(50_000), b"0"].concat();
+    let array = b"\x75\x72\x00\x02[L\0\0\0\0\0\0\0\0\x02\0\0\x78\x70\0\0\0\x01".as_slice();
+    let java = [java::MAGIC, array, &b"\x75\x71\x00\x7e\0\0\0\0\0\x01".repeat(50_000), b"\x70"].concat();
+    let own_parent = [java::MAGIC, b"\x73\x72\x00\x01A\0\0\0\0\0\0\0\0\x02\0\0\x78\x71\x00\x7e\0\0"].concat();
+    assert_eq!(user_of("user", &[java::MAGIC, array, b"\x70"].concat()), "-");
+    for value in [marshal, java, own_parent] {
+        assert_eq!(user_of("user", &value), "?");
+    }
+}
+
+#[test]
+fn a_long_label_is_cut_between_characters() {
+    let policy = Policy { label_paths: [("name".to_owned(), "name".to_owned())].into(), ..reading("id") };
+    let owner = owner_of_value(&policy, b"id", format!(r#"{{"name":"x{}"}}"#, "ä".repeat(300)).as_bytes());
+    assert_eq!(*owner.labels[b"name".as_slice()], *format!("x{}", "ä".repeat(255)).as_bytes());
+}
+
+#[test]
+fn a_write_of_the_users_field_sets_and_removes_the_label() {
+    for (value, label) in [(java::MAGIC, "value"), (b"{\"id\":7}", "user"), (b"ann", ""), (b"", "")] {
+        let changes = hash_changes(&reading("user"), b"id", &Fields::from_slices(vec![(b"user".as_slice(), value)]));
+        assert_eq!(changes.expect("changed").1.get(Unreadable::LABEL), Some(label.as_bytes()));
+    }
+}
+
+fn samples_of(framework: &str) -> Vec<Sample> {
+    let sample = |id: &str, field: &str, value: &[u8]| {
+        let (kind, field) = if field == "-" { (Kind::String, "") } else { (Kind::Hash, field) };
+        Sample { id: id.as_bytes().into(), kind, fields: Some(Fields::from_slices(vec![(field.as_bytes(), value)])) }
+    };
+    let stored = columns(APPLICATIONS).filter(|([name, ..], _)| *name == framework);
+    let stored = stored.map(|([_, id, field], value)| sample(id, field, &value));
+    let row = br#"{"user_id":7,"userId":7}"#;
+    stored.chain([sample("order:1", "-", row), sample("order:2", "-", row), sample("page:/", "-", b"<html>")]).collect()
+}
+
+#[test]
+fn the_check_and_the_presets_find_each_frameworks_login_and_nothing_else() {
+    for framework in FRAMEWORKS {
+        let (name, samples) = (framework.name, samples_of(framework.name));
+        let suggestion = setup::suggest(&Policy::default(), &samples).expect(name);
+        assert_eq!((suggestion.framework, &*suggestion.user_path), (Some(framework), framework.user_path));
+        let preset = SessionKeys::parse(&[framework.session_keys, framework.excluded_keys].concat());
+        for session_keys in preset.filter(SessionKeys::is_set).into_iter().chain([suggestion.session_keys.clone()]) {
+            let policy = Policy { session_keys, ..reading(framework.user_path) };
+            let user = |it: &Sample| shown(owner_of(&policy, &it.id, it.kind, it.fields.as_ref().expect("read")));
+            assert_eq!(Vec::from_iter(samples.iter().map(user).filter(|user| user != "-")), ["7"], "{name}");
+        }
+        let printed = Vec::from_iter(setup::groups(Some(&suggestion), &samples).into_keys()).join(" ");
+        for Sample { id, .. } in samples.iter().filter(|sample| suggestion.session_keys.matches(&sample.id)) {
+            assert!(!printed.contains(&*String::from_utf8_lossy(&id[id.len() - 8..])), "{printed}");
+        }
+    }
+    assert_eq!(setup::suggest(&Policy::default(), &samples_of("only a cache")), None);
+}
+
+#[test]
+fn the_check_extends_a_path_to_an_id_and_keeps_one_that_works() {
+    let fields = Some(Fields::value(br#"{"passport":{"user":{"id":7,"name":"ann"}}}"#.as_slice().into()));
+    let samples = [Sample { id: b"sess:1".as_slice().into(), kind: Kind::String, fields }];
+    for (present, suggested) in
+        [("", "passport.user.id"), ("typo", "passport.user.id"), ("passport.user.name", "passport.user.name")]
+    {
+        assert_eq!(setup::suggest(&reading(present), &samples).expect("a login").user_path, suggested);
+    }
+}
+
+proptest::proptest! {
+    #[test]
+    fn integers_of_any_size_are_printed_in_decimal(number: i128) {
+        proptest::prop_assert_eq!(ids::signed_integer(&number.to_le_bytes()), Found::display(number));
+    }
 }
