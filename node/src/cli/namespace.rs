@@ -1,5 +1,6 @@
 //! `sojourn namespace`: applications and the settings of their sessions.
 
+mod check;
 mod framework;
 pub(super) mod stay;
 mod whereabouts;
@@ -19,7 +20,8 @@ use sojourn_admin::{
     api::{Change, Counted, Create, Created, Namespace, Which},
     operations,
 };
-use sojourn_gateway::notation::{SETTINGS, about_bytes};
+use sojourn_core::logins::Unreadable;
+use sojourn_gateway::notation::{SETTINGS, about_bytes, escape};
 use std::time::Duration;
 
 const EXAMPLES: &str = "\
@@ -87,6 +89,16 @@ enum Act {
     },
     /// Show all settings of a namespace, and how many of its sessions have a known user
     Show {
+        /// Namespace name
+        name: String,
+        #[command(flatten)]
+        shown: Shown,
+    },
+    /// Find out how a running application keeps its sessions, and print the settings that find its users
+    ///
+    /// Log in to the application first. The command groups a sample of the keys by pattern, changes nothing, and prints
+    /// no session ids or contents.
+    Check {
         /// Namespace name
         name: String,
         #[command(flatten)]
@@ -198,6 +210,15 @@ pub async fn run(args: NamespaceArgs) -> anyhow::Result<()> {
             let Some(stays) = stays else { return Ok(()) };
             stay::wait(&client, wait, &name, stays).await
         }
+        Act::Check { name, shown } => {
+            shown
+                .run(
+                    &client,
+                    async |client: &Client| client.call(operations::check_namespace(&name)).await,
+                    check::page,
+                )
+                .await
+        }
         Act::Where { name, shown } => {
             shown
                 .run(
@@ -237,18 +258,26 @@ struct Overview {
     namespace: Namespace,
     sessions: Option<u64>,
     sessions_with_user: Option<u64>,
+    sessions_unreadable: Option<u64>,
 }
 
 impl Overview {
     async fn of(client: &Client, name: &str) -> anyhow::Result<Self> {
         let namespace = client.call(operations::get_namespace(name)).await?;
-        let count = async |has_user| {
-            let which = Which { namespace: name.to_owned(), has_user, ..Which::default() };
+        let count = async |has_user, unreadable: Option<Unreadable>| {
+            let label = unreadable.map(|cause| (escape(Unreadable::LABEL), escape(cause.name())));
+            let which = Which { namespace: name.to_owned(), has_user, label, ..Which::default() };
             let counted = tokio::time::timeout(COUNT_TIMEOUT, client.call(operations::count_sessions(&which))).await;
             Some(counted.ok()?.ok()?.sessions)
         };
-        let (sessions, sessions_with_user) = tokio::join!(count(false), count(true));
-        Ok(Self { namespace, sessions, sessions_with_user })
+        let (sessions, sessions_with_user, values, users) = tokio::join!(
+            count(false, None),
+            count(true, None),
+            count(false, Some(Unreadable::Value)),
+            count(false, Some(Unreadable::User))
+        );
+        let sessions_unreadable = values.zip(users).map(|(values, users)| values + users);
+        Ok(Self { namespace, sessions, sessions_with_user, sessions_unreadable })
     }
 
     fn page(&self) -> String {
@@ -256,7 +285,11 @@ impl Overview {
             Some((all, with_user)) => format!("{with_user} of {all}"),
             None => "not counted: a shard is slow or down, or an upgrade is not finalized".to_owned(),
         };
-        format!("{}\nSessions with a known user: {counted}\n", details(&self.namespace))
+        let unreadable = self.sessions_unreadable.filter(|count| *count > 0).map_or_else(String::new, |count| {
+            let name = &self.namespace.namespace;
+            format!("Sessions whose user is unreadable: {count}; run `sojourn namespace check {name}`\n")
+        });
+        format!("{}\nSessions with a known user: {counted}\n{unreadable}", details(&self.namespace))
     }
 }
 

@@ -75,3 +75,38 @@ async fn all_fail(cluster: &Cluster, client: &Client, fix: &str) {
     }
     cluster.run(&["session", "erase", "7", "--status"]).reports(1, &[fix]);
 }
+
+#[test]
+fn the_suggested_settings_spare_the_keys_beside_the_sessions() {
+    let cluster = &crate::spec("na", 1).serve();
+    let expect = |command: &str, reply: &str| {
+        let answer = cluster.served_at(1, command);
+        assert!(answer.starts_with(reply), "{command}: {answer}");
+    };
+    let save = |key: &str| format!(r#"SET {key} '{{"userId":7}}'"#);
+    expect(&save("user:session:secret"), "+OK");
+    let checked = cluster.run(&["namespace", "check", "default"]);
+    checked.prints(0, &["Framework: authjs", "user:session:*"]);
+    assert!(!checked.out.contains("secret"), "{checked:?}");
+    let command = checked.out.lines().find_map(|line| line.strip_prefix("    sojourn ")).expect("a command");
+    let command = format!("{} --idle-timeout 1h", command.replace('\'', ""));
+    cluster.done(&Vec::from_iter(command.split(' ')));
+    cluster.run(&["namespace", "check", "default"]).prints(0, &["has the settings"]);
+
+    expect(&save("user:account:1"), "+OK");
+    expect("HSET user:account:2 userId 7", ":1");
+    expect("TTL user:account:1", ":-1");
+    expect("RENAME user:account:1 user:session:other", "-ERR the destination is a session");
+    until("the session is indexed", || cluster.served_at(1, "SOJOURN.SESSIONS 7") == "*1");
+    until("every key is indexed", || cluster.served_at(1, "SOJOURN.SESSIONS 8") == "*0");
+    expect("SET user:session:opaque ciphertext", "+OK");
+    cluster.run(&["namespace", "show", "default"]).prints(0, &["known user: 1 of 4", "unreadable: 1"]);
+    expect("SOJOURN.LOGOUT 7 EXCEPT user:session:secret", "-ERR namespace default cannot find");
+    expect("SOJOURN.REVOKE 7", "-ERR namespace default cannot find");
+    expect("EXISTS user:session:secret user:account:1 user:account:2", ":2");
+
+    expect("SELECT 1", "+OK");
+    let inherited = cluster.run(&["namespace", "show", "db1"]).out;
+    assert!(["userId", "user:session", "anonymous", "1h"].iter().all(|it| !inherited.contains(it)), "{inherited}");
+    assert!(inherited.contains("auto"), "{inherited}");
+}

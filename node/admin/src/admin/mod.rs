@@ -13,6 +13,7 @@ mod keys;
 mod live;
 mod login;
 mod migrations;
+mod namespace_check;
 mod namespaces;
 pub mod operations;
 mod prune;

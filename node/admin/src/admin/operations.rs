@@ -253,6 +253,9 @@ declare! {
         /// Drop a namespace and delete its sessions. If deletion takes more than 10 s, it continues after the response.
         drop_namespace(path: namespace) -> Done | 404 | 409 | 500
             = DELETE "/v1/namespaces/{name}", ADMIN, writes("namespace.drop"), namespaces::forget;
+        /// Group a sample of a namespace's keys by pattern, and suggest the settings that find their users. Changes nothing.
+        check_namespace(path: namespace) -> NamespaceCheck | 404 | 500
+            = GET "/v1/namespaces/{name}/check", OPERATOR, UNAUDITED, namespace_check::check;
         /// Report where a namespace is stored.
         get_residency_report(path: namespace) -> Whereabouts | 404
             = GET "/v1/namespaces/{name}/where", VIEWER, UNAUDITED, areas::whereabouts;

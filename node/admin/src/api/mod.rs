@@ -18,6 +18,7 @@ mod keys;
 mod logout_risk;
 mod migration;
 mod namespace;
+mod namespace_check;
 mod readiness;
 mod rebalance;
 mod region_drain;
@@ -54,6 +55,7 @@ pub use migration::{
     PauseMigration, RollBack, VerifyMigration,
 };
 pub use namespace::{Change, Create, Created, Namespace, Namespaces};
+pub use namespace_check::{KeyGroup, NamespaceCheck};
 pub use readiness::ReadinessQuery;
 pub use rebalance::{Advice, Coming, Kept, Lead, Move, Rebalance, SetRebalancing, WhatIf};
 pub use region_drain::{DrainRegion, Draining, Goes, Stays};
