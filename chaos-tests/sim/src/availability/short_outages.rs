@@ -243,6 +243,7 @@ async fn a_waiting_save_does_not_undo_a_later_logout() {
             "EVAL return(redis.call('set',KEYS[1],'alice')) 1 $",
             "GET $;SET $ alice",
             "GET $|SET $ alice",
+            "GETEX $ EX 3600|SET $ alice",
             "GET other;MULTI;SET $ alice;EXEC",
             "MULTI;DEL $;HSET $ user alice;EXEC",
         ];
@@ -285,6 +286,21 @@ async fn waiting_saves_of_one_key_keep_their_order() {
             pages[0].send(&format!("GET {key}")).await
         };
         assert_eq!(join_all((0..12).map(user)).await, ["page2"; 12]);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_waiting_saves_of_one_key_resume_together() {
+    cut_off(seconds(5), async |run| {
+        let user = || User(run, Connection::to(run, run.scenario.victim));
+        user().send("SET busy first EX 3600").await;
+        let save = async |number: u64| {
+            run.until(run.scenario.fault_at + Duration::from_millis(3_200 + 60 * number)).await;
+            assert_eq!(user().send(&format!("SET busy {number} EX 3600")).await, "OK");
+        };
+        join_all((0..25).map(save)).await;
+        assert!(run.now() < run.scenario.fault_at + seconds(8), "{:?}", run.now() - run.scenario.fault_at);
     })
     .await;
 }

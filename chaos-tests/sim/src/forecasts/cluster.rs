@@ -95,7 +95,6 @@ impl Sites {
                 old_stores: None,
                 has_default_intervals: true,
                 has_large_log: false,
-                has_exact_clocks: false,
             };
             let seat = Seat {
                 region: RegionId(site),

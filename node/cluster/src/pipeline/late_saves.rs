@@ -129,7 +129,7 @@ pub(super) fn name_sessions(
             // Some clients save by deleting and writing again, so each of their saves replaces the session.
             let waited =
                 waited.map(|basis| if deleted.contains(&key) { Basis { deadline: 0, ..basis } } else { basis });
-            for basis in waited.into_iter().chain(delayed_read(key)) {
+            for basis in waited.into_iter().chain(delayed_read(key)).filter(|_| is_session(host, key)) {
                 if !based_on.contains(&basis) {
                     based_on.push(basis);
                 }
@@ -139,6 +139,38 @@ pub(super) fn name_sessions(
     if !command.based_on.is_empty() && host.written().now() < BASED_ON_SINCE {
         name_in_earlier_format(host, context, command);
     }
+}
+
+/// Notes what writes have read that an outage has delayed, such as `GETEX` or a transaction with a `GET`. Their outcomes name no
+/// session, so the node's own knowledge does.
+pub(super) fn note_reading_writes(host: &Host, context: &Context, commands: &[Command], outcomes: &[Outcome]) {
+    let Some(caller) = context.caller.as_ref().filter(|_| context.delay == Some(Delay::Outage)) else { return };
+    let note = |key: &Key, step: &Op, outcome: &Outcome| {
+        let has_found = !matches!(outcome, Outcome::Nothing | Outcome::Count(0) | Outcome::Record(None));
+        if matches!(step, Op::GetExpire { .. } | Op::Read { .. } | Op::SetExpiry { .. })
+            && !matches!(outcome, Outcome::Refused(_))
+            && !caller.has_deleted(key)
+        {
+            let found = has_found.then(|| known_session(host, context, key)).flatten();
+            caller.note_delayed_read(key, found.map(|basis| Basis { deadline: 0, ..basis }));
+        }
+    };
+    for (command, outcome) in commands.iter().zip(outcomes) {
+        match (&command.op, outcome) {
+            (Op::Exec { steps, .. } | Op::Prepared { steps, .. }, Outcome::Many(of_steps)) => {
+                let is_written =
+                    |key: &Key| steps.iter().any(|(other, op)| other == key && (op.writes_session() || op.deletes()));
+                let read = steps.iter().zip(of_steps).filter(|((key, _), _)| !is_written(key));
+                read.for_each(|((key, step), outcome)| note(key, step, outcome));
+            }
+            (op, outcome) => note(&command.key, op, outcome),
+        }
+    }
+}
+
+/// Whether a key's namespace counts it among its sessions.
+fn is_session(host: &Host, key: &Key) -> bool {
+    host.region().namespaces.get(&key.namespace()).is_none_or(|namespace| namespace.policy.is_session(key.id()))
 }
 
 /// The session that this node knew under `key` when the request arrived.
@@ -167,11 +199,11 @@ fn name_in_earlier_format(host: &Host, context: &Context, command: &mut Command)
     } else {
         let mut deletes = false;
         command.op.each_step(&command.key, &mut |_, op| deletes |= op.deletes());
-        let is_session = |key: &Key| {
+        let was_session = |key: &Key| {
             let known = of_key(key).zip(replica(host, key).and_then(|sessions| sessions.record(key)));
             known.is_some_and(|(basis, record)| record.is_live(host.now_ms()) || basis.was_deleted(&record))
         };
-        command.rules.refuse_after_destroy |= !deletes && command.keys().into_iter().all(is_session);
+        command.rules.refuse_after_destroy |= !deletes && command.keys().into_iter().all(was_session);
     }
 }
 

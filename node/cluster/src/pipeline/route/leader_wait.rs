@@ -17,7 +17,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 
 /// How often a request that waits checks whether another leader has been elected.
-const LEADER_CHECK_EVERY: Duration = Duration::from_millis(100);
+pub(super) const LEADER_CHECK_EVERY: Duration = Duration::from_millis(100);
 
 /// The attempts of a request since it last had to wait for something other than a leader.
 #[derive(Clone)]

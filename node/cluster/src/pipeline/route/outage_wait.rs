@@ -187,7 +187,6 @@ impl<'a> OutageWait<'a> {
                     if self.deadline.is_open() {
                         context.deadline = self.deadline.ending_in(situation.deadline().saturating_sub(situation.age));
                     }
-                    self.round = Round::new(self.route);
                     return Ok(());
                 }
                 Decision::Retry | Decision::Wait => {}
@@ -211,6 +210,10 @@ impl<'a> OutageWait<'a> {
             sleep(CHECK_EVERY).await;
         }
         Err(error)
+    }
+
+    pub fn restart(&mut self) {
+        self.round = Round::new(self.route);
     }
 
     fn note_waiting(&self, context: &mut Context) {

@@ -143,12 +143,14 @@ impl<'a> Retry<'a> {
             Some(outage) => outage.wait(&mut part.context, error).await?,
             None => return Err(error),
         }
-        self.restart();
+        self.restart(&mut part.history);
         Ok(())
     }
 
-    /// Counts the leader's silence from now.
-    pub fn restart(&mut self) {
+    /// Counts the leader's silence, and the time of the next attempts, from now.
+    pub fn restart(&mut self, history: &mut History) {
+        history.may_be_applied |= self.leader.is_in_doubt;
+        self.outage.iter_mut().for_each(OutageWait::restart);
         self.leader = LeaderWait::new(self.route, self.shard);
     }
 

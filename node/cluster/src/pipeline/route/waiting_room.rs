@@ -5,6 +5,7 @@ use parking_lot::Mutex;
 use sojourn_core::{Command, Key};
 use std::{
     collections::BTreeSet,
+    ops::RangeInclusive,
     sync::{
         OnceLock,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -16,7 +17,7 @@ use tokio::{sync::Semaphore, time::Instant};
 /// The most requests that wait for an outage on one node.
 const WAITING_MAX: usize = 4_096;
 
-/// Each write in a queue takes a round trip, so a longer one would outlast deadlines. So many writers make a key no user's session.
+/// Each write in a queue takes a round trip, so a longer one would outlast deadlines, and resumes all at once.
 const QUEUE_MAX: usize = 8;
 
 /// When a request reached this node, and a number that makes that unique.
@@ -49,8 +50,7 @@ impl Default for WaitingRoom {
 impl WaitingRoom {
     /// Whether a save or delete of `key` is waiting.
     pub fn has(&self, key: &Key) -> bool {
-        let all = (key.hash(), (Duration::ZERO, 0))..=(key.hash(), (Duration::MAX, u64::MAX));
-        !self.is_empty() && self.queues.lock().range(all).next().is_some()
+        !self.is_empty() && self.queues.lock().range(queue_of(key.hash())).next().is_some()
     }
 
     fn is_empty(&self) -> bool {
@@ -91,15 +91,19 @@ impl Place<'_> {
         (self.received, self.number.get().copied().unwrap_or(u64::MAX))
     }
 
-    /// Whether an earlier write of one of its keys is waiting.
+    /// Whether an earlier write of one of its keys is waiting, in a queue that is short enough.
     pub fn is_behind(&self) -> bool {
-        !self.room.is_empty() && {
+        let is_behind = |key: &u64| {
             let queues = self.room.queues.lock();
-            let ahead =
-                |key: &u64| queues.range((*key, (Duration::ZERO, 0))..(*key, self.arrival())).take(QUEUE_MAX).count();
-            self.keys.iter().any(|key| (1..QUEUE_MAX).contains(&ahead(key)))
-        }
+            let mut queue = queues.range(queue_of(*key)).map(|(_, arrival)| *arrival);
+            queue.next().is_some_and(|first| first < self.arrival()) && queue.nth(QUEUE_MAX - 1).is_none()
+        };
+        !self.room.is_empty() && self.keys.iter().any(is_behind)
     }
+}
+
+fn queue_of(key: u64) -> RangeInclusive<(u64, Arrival)> {
+    (key, (Duration::ZERO, 0))..=(key, (Duration::MAX, u64::MAX))
 }
 
 impl Drop for Place<'_> {

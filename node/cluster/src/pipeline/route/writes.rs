@@ -4,6 +4,7 @@ use super::{
     Report, ShardRouter,
     in_doubt::Baseline,
     leader_cache::KnownLeader,
+    leader_wait::LEADER_CHECK_EVERY,
     outage_wait::OutageWait,
     part::{Fate, Part, Progress, run_all},
     retry::{Failure, Retry},
@@ -13,7 +14,7 @@ use super::{
 };
 use crate::{
     backend::{RETRY_AFTER_MS, RETRY_PAUSE, Results, Unavailable, caller::Delay, only},
-    pipeline::{Pipeline, context::Context},
+    pipeline::{Pipeline, context::Context, late_saves::note_reading_writes},
     routing::{
         Deadline, ForwardScope,
         writes::{HAS_RUN, is_redirect},
@@ -156,6 +157,7 @@ impl ShardRouter {
         while place.is_behind() && part.context.deadline.age(&self.host.env) < RECONNECT - CALL {
             part.context.note_waiting(Delay::Queue);
             sleep(RETRY_PAUSE).await;
+            retry.restart(&mut part.history);
         }
         let scope = if part.is_first_pass { ForwardScope::Immediate } else { part.context.scope };
         let Planned { batch, .. } = self.plan_writes(part, scope, apart, planned).await.map_err(Failure::Other)?;
@@ -164,7 +166,17 @@ impl ShardRouter {
             Some(error) => Either::Left(ready(Err(error))),
             None => Either::Right(self.write_once((shard, lead), scope, batch, deadline)),
         };
-        let mut outcomes = retry.attempt(&mut part.context, Some(bytes), once).await?;
+        let slow = async {
+            // The leader may be dead, and later writes must not reach its successor first.
+            sleep(LEADER_CHECK_EVERY).await;
+            place.take();
+            std::future::pending().await
+        };
+        let mut outcomes = tokio::select! {
+            biased;
+            outcomes = retry.attempt(&mut part.context, Some(bytes), once) => outcomes?,
+            never = slow, if self.host.router.get().is_none() => never,
+        };
         if outcomes.len() != batch.count() as usize {
             return Err(Failure::Other(Unavailable::Loading));
         }
@@ -199,6 +211,7 @@ impl ShardRouter {
     ) {
         part.history.may_be_applied |= retry.leader.is_in_doubt;
         let commands = part.requests.clone();
+        note_reading_writes(&self.host, &part.context, &commands, &outcomes);
         let fate = |(command, outcome): (&Command, Outcome)| match outcome {
             outcome if part.is_first_pass && is_deferred(&outcome) => Fate::Deferred,
             Outcome::Refused(Refusal::SlotMoved { .. }) if part.is_first_pass => Fate::Deferred,
