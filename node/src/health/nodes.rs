@@ -33,8 +33,7 @@ fn of_region(seen: &Seen, region: &SeenRegion) -> Vec<Finding> {
         }
     };
     let lost = lost_zones(&region.status);
-    let is_in_lost_zone = |member: &Member| member.zone.as_deref().is_some_and(|zone| lost.contains_key(zone));
-    let unwell = region.status.members.iter().filter(|member| member.state != "ready" && !is_in_lost_zone(member));
+    let unwell = region.status.members.iter().filter(|member| member.state != "ready");
     let zones = lost.iter().map(|(zone, members)| of_zone(seen, region, zone, members, &until_then));
     zones.chain(unwell.map(|member| of_member(seen, region, member, &until_then))).collect()
 }
@@ -98,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_zone_is_one_finding() {
+    fn a_lost_zone_is_a_finding_beside_those_of_its_nodes() {
         let mut seen = healthy::world();
         let members = seen.regions[0].status.members.iter_mut();
         members.zip(["a", "b", "b"]).for_each(|(member, zone)| member.zone = Some(zone.to_owned()));
@@ -108,8 +107,8 @@ mod tests {
             Vec::from_iter(found.into_iter().map(|finding| format!("{}: {}", finding.kind, finding.about)))
         };
         assert_eq!(after("na-1"), ["node_down: na-1"]);
-        assert_eq!(after("na-2"), ["zone_down: zone b of na"]);
-        assert_eq!(after("na-0"), ["zone_down: zone b of na", "node_down: na-0"]);
+        assert_eq!(after("na-2"), ["zone_down: zone b of na", "node_down: na-1", "node_down: na-2"]);
+        assert_eq!(after("na-0"), ["zone_down: zone b of na", "node_down: na-0", "node_down: na-1", "node_down: na-2"]);
     }
 
     #[test]

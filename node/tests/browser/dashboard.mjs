@@ -379,11 +379,12 @@ const large = {
 
   async "zones and the witness are shown, and a lost zone offers no removal"() {
     const { nodes, world } = picture();
-    const alerts = [alert("zone_down", "zone b of na", "warning", "Zone b of na is unreachable (na-1, na-4).", "true", 1)];
+    const alerts = [alert("zone_down", "zone b of na", "warning", "Zone b of na is unreachable (na-1, na-4).", "true", 1),
+      alert("node_down", "na-1", "warning", "na-1 is unreachable.", "true", 1)];
     for (const [silent, expected] of [[false, "voting"], [true, "not voting"]]) {
       const page = await open({}, generated({
         alerts,
-        nodes: { ...nodes, "na-2": { ...nodes["na-2"], zone: "c" } },
+        nodes: { ...nodes, "na-1": { ...nodes["na-1"], zone: "b" }, "na-2": { ...nodes["na-2"], zone: "c" } },
         world: { ...world, witness: { region: "tie", behind: [] }, control: { voters: [{ region: "tie", silent }] } },
       }));
       await shows(cell(page, "na-2", "Zone"), ["c"]);

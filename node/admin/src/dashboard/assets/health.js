@@ -35,9 +35,12 @@ export const isUnreachable = ({ silent_ms = 0 }) => silent_ms > UNREACHABLE_AFTE
  * @param {Picture} picture
  * @returns {Alert[]}
  */
-export function activeAlerts({ alerts, elsewhere }) {
+export function activeAlerts({ alerts, elsewhere, nodes, stats }) {
+  // The nodes of a lost zone come back with it, so nobody is offered to remove them.
+  const lostZones = new Set(alerts.filter(({ kind }) => kind === "zone_down").map(({ about }) => about));
+  const isOfLostZone = ({ kind, about }) => kind === "node_down" && lostZones.has(`zone ${nodes[about]?.zone} of ${stats.region}`);
   const remote = Object.entries(elsewhere).filter(([, { silent }]) => silent.length > 0);
-  return alerts.concat(remote.map(([region, { silent }]) => ({
+  return alerts.filter((alert) => !isOfLostZone(alert)).concat(remote.map(([region, { silent }]) => ({
     kind: "remote_node_down",
     about: region,
     severity: "warning",
