@@ -236,9 +236,11 @@ fn the_format_is_pinned() {
         1, 12, // touched
         11, 5, // increment, zigzag -3
     ];
-    let encoded = encode(&command);
+    let encoded = encode_in(14, &command).expect("format 14 has it");
     assert_eq!(encoded[..16], expected[..16]);
     assert_eq!(encoded[encoded.len() - 4..], expected[expected.len() - 4..]);
+    // Format 15 adds what the command is based on, here nothing, before the operation.
+    assert!(encode(&command).ends_with(&[1, 12, 0, 11, 5]));
 }
 
 proptest! {
