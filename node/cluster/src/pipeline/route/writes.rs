@@ -155,6 +155,7 @@ impl ShardRouter {
         }
         // Its turn is not worth the request's deadline.
         while place.is_behind() && part.context.deadline.age(&self.host.env) < RECONNECT - CALL {
+            place.take();
             part.context.note_waiting(Delay::Queue);
             sleep(RETRY_PAUSE).await;
             retry.restart(&mut part.history);
