@@ -68,7 +68,8 @@ pub enum Unavailable {
     /// The write is on disk in its own region, but fewer other regions have logged it than its namespace requires.
     #[error(
         "the write is durable in its own region, but only {reached} other regions have acknowledged it, fewer than \
-         a logout or the namespace's `ack` setting requires; retry with the same request id in {retry_after_ms} ms"
+         a logout or the namespace's `ack` setting requires; try again in {retry_after_ms} ms to confirm it, and run \
+         `sojourn doctor` if that fails"
     )]
     NotCopied {
         /// How many other regions have logged it.
