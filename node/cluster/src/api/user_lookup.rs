@@ -5,14 +5,11 @@
 //! that finds nothing also samples the local region's keys. In a working namespace, the first page usually decides.
 
 use super::Horizon;
-use crate::{
-    backend::{
-        Backend, LOGIN_SINCE, Unavailable, asking,
-        formats::{self, Found, frameworks::suggests_session, setup::key_pattern},
-        json,
-        user_sessions::{Survey, UNREADABLE, first_unreadable, has_users, is_brief, survey},
-    },
-    cleanup::user_index::is_indexed,
+use crate::backend::{
+    Backend, LOGIN_SINCE, Unavailable, asking,
+    formats::{self, Found, frameworks::suggests_session, setup::key_pattern},
+    json,
+    user_sessions::{Survey, UNREADABLE, first_unreadable, has_users, is_brief, is_indexed, survey},
 };
 use futures::future::try_join_all;
 use serde_json::Value;

@@ -6,8 +6,9 @@ use sojourn_core::{
     NamespaceId, RegionId, Slot,
     control::ControlState,
     logins::{Unreadable, user_of},
-    policy::EXACT_LIFETIME_MS_MAX,
+    policy::{EXACT_LIFETIME_MS_MAX, FieldsFormat, Policy},
     query::{Cursor, Filter, Line, PAGE_COUNT_MAX},
+    region::RegionState,
 };
 use std::{
     collections::BTreeSet,
@@ -18,8 +19,25 @@ use tokio::time::Instant;
 /// No session has this user. Asking a region for its sessions returns [`unreadable_here`].
 pub(crate) const UNREADABLE: &[u8] = b"";
 
+/// From this data format on, every node labels the sessions that it cannot read, so the existing ones are worth a pass.
+pub(crate) const UNREADABLE_SINCE: u8 = 15;
+
 /// How many sessions the first page of a search for one has.
 const FIRST_PAGE: u64 = 16;
+
+/// Names the settings that sessions are indexed by. With more formats or keys, or fewer guest ids, the same path finds more users.
+pub(crate) fn indexed_by(policy: &Policy, format: u8) -> String {
+    let keys = if format >= UNREADABLE_SINCE { format!("[{}]", policy.session_keys) } else { String::new() };
+    let formats = if policy.fields == FieldsFormat::Auto { "auto:" } else { "" };
+    let guests: String = policy.guest_ids.ids.iter().flat_map(|id| [",", id]).collect();
+    format!("{keys}{formats}{}{guests}", policy.user_path)
+}
+
+/// Whether a region has indexed the sessions that it is primary for by a namespace's present settings.
+pub(crate) fn is_indexed(region: &RegionState, format: u8, namespace: NamespaceId) -> bool {
+    let policy = region.namespaces.get(&namespace).map(|it| &it.policy).filter(|policy| policy.reads_users());
+    policy.is_none_or(|policy| region.indexed_paths.get(&namespace) == Some(&indexed_by(policy, format)))
+}
 
 /// The user's sessions that this region holds, as their primary or as a replica.
 ///

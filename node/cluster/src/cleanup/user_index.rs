@@ -4,7 +4,13 @@
 //! Each region's coordinator reads the sessions that the region is primary for, and then records the path in the region's metadata.
 
 use crate::{
-    backend::{Backend, Read, Unavailable, asking, bulk::revocation_of, formats, only, pages::Pages},
+    backend::{
+        Backend, Read, Unavailable, asking,
+        bulk::revocation_of,
+        formats, only,
+        pages::Pages,
+        user_sessions::{UNREADABLE_SINCE, indexed_by},
+    },
     controller::{Controller, Next, Schedule, StepError, StepResult},
     host::Host,
     metadata::Metadata,
@@ -38,27 +44,10 @@ const PAGE_PAUSE: Duration = Duration::from_millis(10);
 /// bounded, because gRPC clients can keep creating sessions without a user.
 const PASSES_MAX: usize = 3;
 
-/// From this data format on, every node labels the sessions that it cannot read, so the existing ones are worth a pass.
-const UNREADABLE_SINCE: u8 = 15;
-
 /// The path of each namespace that reads users from values.
 fn wanted_paths(region: &RegionState, format: u8) -> BTreeMap<NamespaceId, String> {
     let with_path = region.namespaces.values().filter(|it| it.policy.reads_users());
     with_path.map(|namespace| (namespace.id, indexed_by(&namespace.policy, format))).collect()
-}
-
-/// With more formats or keys, or fewer guest ids, the same path finds more users.
-fn indexed_by(policy: &Policy, format: u8) -> String {
-    let keys = if format >= UNREADABLE_SINCE { format!("[{}]", policy.session_keys) } else { String::new() };
-    let formats = if policy.fields == FieldsFormat::Auto { "auto:" } else { "" };
-    let guests: String = policy.guest_ids.ids.iter().flat_map(|id| [",", id]).collect();
-    format!("{keys}{formats}{}{guests}", policy.user_path)
-}
-
-/// Whether a region has indexed the sessions that it is primary for by a namespace's present settings.
-pub(crate) fn is_indexed(region: &RegionState, format: u8, namespace: NamespaceId) -> bool {
-    let policy = region.namespaces.get(&namespace).map(|it| &it.policy).filter(|policy| policy.reads_users());
-    policy.is_none_or(|policy| region.indexed_paths.get(&namespace) == Some(&indexed_by(policy, format)))
 }
 
 pub(crate) fn serve_remote(host: &Arc<Host>, handlers: &mut Handlers) {
