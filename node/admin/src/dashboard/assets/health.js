@@ -9,7 +9,7 @@ import { named } from "./format.js";
  * @typedef {{ kind: string, about: string, severity: "critical" | "warning", what: string, mend: string, runbook?: string,
  *   began_at?: number }} Alert
  * @typedef {{ state: string, draining: boolean, busy_percent?: number, failed_per_s?: number, load?: { per_s: number, p99_ms?: number },
- *   memory?: { resident_mib: number, limit_mib: number }, disk?: { used_percent: number, free_mib: number } }} NodeState
+ *   memory?: { resident_mib: number, limit_mib: number }, disk?: { used_percent: number, free_mib: number }, zone?: string }} NodeState
  * @typedef {{ region: string, phase: string, cause?: string, silent_ms?: number, draining: boolean, diverged: boolean, way_back: string,
  *   residency?: { heirless: boolean } }} Region
  * @typedef {{ at: number, alerts: Alert[], nodes: Record<string, NodeState>, stats: { region: string, silent: string[] },
@@ -38,6 +38,7 @@ export const isUnreachable = ({ silent_ms = 0 }) => silent_ms > UNREACHABLE_AFTE
 export function activeAlerts({ alerts, elsewhere, nodes, stats }) {
   // The nodes of a lost zone come back with it, so nobody is offered to remove them.
   const lostZones = new Set(alerts.filter(({ kind }) => kind === "zone_down").map(({ about }) => about));
+  /** @param {Alert} alert */
   const isOfLostZone = ({ kind, about }) => kind === "node_down" && lostZones.has(`zone ${nodes[about]?.zone} of ${stats.region}`);
   const remote = Object.entries(elsewhere).filter(([, { silent }]) => silent.length > 0);
   return alerts.filter((alert) => !isOfLostZone(alert)).concat(remote.map(([region, { silent }]) => ({
