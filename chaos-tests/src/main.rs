@@ -69,7 +69,7 @@ fn main() -> ExitCode {
 fn simulate_with_planted_bugs() -> anyhow::Error {
     let mut cargo = Command::new("cargo");
     cargo.args(["run", "--profile=sim", "--features=planted-bugs", "--package=sojourn-simulation", "--manifest-path"]);
-    let error = cargo.arg(workspace().join("Cargo.toml")).arg("--").args(env::args_os().skip(1)).exec();
+    let error = cargo.arg(workspace().join("Cargo.toml")).arg("--").args(env::args_os().skip(2)).exec();
     anyhow::Error::new(error)
         .context("the simulation needs a build with `--features planted-bugs`, and cargo cannot be started")
 }
