@@ -27,7 +27,8 @@ impl Control {
             cluster.voters = state.grantors.nodes.iter().filter_map(node).collect();
         }
         let forecast = predict(&cluster, &Event::Nothing);
-        let serves_none = forecast.outages().count() == forecast.homes.len();
+        // The voters of a region that cannot commit may still grant leases. Whether this node gets one, it knows without a forecast.
+        let serves_none = forecast.outages().filter(|(_, why)| *why != Outage::NoLease).count() == forecast.homes.len();
         forecast.homes.get(&member.here)?.primary.err().filter(|_| serves_none)
     }
 }

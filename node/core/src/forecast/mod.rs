@@ -221,10 +221,7 @@ impl Outcome<'_> {
     fn home(&self, home: &Region) -> Home {
         let known = self.before.regions.get(&home.id).unwrap_or(home);
         // A region that is cut off does not learn of its failover.
-        let is_served_in_isolation = self.before.failover.serves_in_isolation
-            && known.phase == Phase::Serving
-            && self.after.is_running(home.id)
-            && self.lacks_lease(home.id);
+        let is_served_in_isolation = known.phase == Phase::Serving && self.serves_in_isolation(home.id);
         let primary = match self.primary(home) {
             Err(_) if is_served_in_isolation => self.with_all_shards(home.id),
             primary => primary,
@@ -232,14 +229,14 @@ impl Outcome<'_> {
         let former = known.handover().map_or_else(|| known.holders(), |handover| handover.holders.clone());
         let mut lost = former.iter().filter(|old| !self.live.contains(old) && primary.is_ok_and(|new| new != **old));
         let may_lose_saves = lost.clone().next().is_some();
-        let may_undo_logouts = lost.any(|old| is_served_in_isolation || !self.has_logouts_of(*old, home.id));
+        let may_undo_logouts = lost.any(|old| self.serves_in_isolation(*old) || !self.has_logouts_of(*old, home.id));
         Home { primary, is_served_in_isolation, may_lose_saves, may_undo_logouts }
     }
 
     fn primary(&self, home: &Region) -> Result<RegionId, Outage> {
         let serve = |holder: &RegionId| match () {
             () if !self.after.is_running(*holder) => Err(self.why_no_failover(*holder, None)),
-            () if self.lacks_lease(*holder) => Err(Outage::NoLease),
+            () if self.lacks_lease(*holder) && !self.serves_in_isolation(*holder) => Err(Outage::NoLease),
             () => self.with_all_shards(*holder),
         };
         let holders: Result<Vec<RegionId>, Outage> = home.holders().iter().map(serve).collect();
@@ -255,7 +252,16 @@ impl Outcome<'_> {
     }
 
     fn lacks_lease(&self, region: RegionId) -> bool {
-        self.after.metadata.is_leased(region) && (!self.has_control_quorum || self.after.cut_off.contains(&region))
+        // A region that is cut off does not learn that a recreated control group no longer counts it as leased.
+        match self.after.cut_off.contains(&region) {
+            true => self.before.is_leased(region),
+            false => self.after.metadata.is_leased(region) && !self.has_control_quorum,
+        }
+    }
+
+    /// It then serves all sessions of which it is the primary, also those that it has taken over.
+    fn serves_in_isolation(&self, region: RegionId) -> bool {
+        self.before.failover.serves_in_isolation && self.after.is_running(region) && self.lacks_lease(region)
     }
 
     /// Whether some live region has confirmed each logout of a lost primary.

@@ -79,6 +79,19 @@ fn a_region_that_is_behind_takes_over_only_by_force_which_undoes_logouts() {
 }
 
 #[test]
+fn a_region_in_isolation_also_serves_the_sessions_that_it_has_taken_over() {
+    let mut cluster = Cluster { down_sites: [EU].into(), ..with_eu_failed_over() };
+    cluster.metadata.failover.serves_in_isolation = true;
+    assert_eq!(primaries(&cluster, SiteLost(THIRD)), [Ok(NA), Ok(NA)]);
+}
+
+#[test]
+fn a_recreated_control_group_gives_no_lease_to_a_region_that_is_cut_off() {
+    let cluster = Cluster { down_sites: [NA].into(), cut_off: [THIRD].into(), ..regions(3, FailoverMode::Automatic) };
+    assert_eq!(primaries(&cluster, ForcedFailover { region: NA, from: EU }), [Ok(EU), Ok(EU), Err(NoLease)]);
+}
+
+#[test]
 fn a_region_with_one_shard_left_is_not_failed_over() {
     let mut cluster = regions(3, FailoverMode::Automatic);
     cluster.groups.push(Group { voters: (3..=5).map(NodeId).collect(), ..cluster.groups[0].clone() });
