@@ -53,9 +53,10 @@ impl Regions {
             cluster.voters.insert(node);
             cluster.down_nodes.extend(voter.silent.then_some(node));
         }
-        let is_down =
-            |it: &&RegionStatus| it.silent_ms > Some(UNREACHABLE_AFTER_MS) || self.has_lost_most_voters(&it.region);
-        cluster.down_sites.extend(self.regions.iter().filter(is_down).map(|it| RegionId(it.id)));
+        for RegionStatus { id, region, silent_ms, .. } in &self.regions {
+            cluster.down_sites.extend((*silent_ms > Some(UNREACHABLE_AFTER_MS)).then_some(RegionId(*id)));
+            cluster.without_quorum.extend(self.has_lost_most_voters(region).then_some(RegionId(*id)));
+        }
         cluster
     }
 

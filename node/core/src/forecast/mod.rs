@@ -31,8 +31,10 @@ pub struct Cluster {
     pub groups: Vec<Group>,
     /// Nodes that are down.
     pub down_nodes: BTreeSet<Node>,
-    /// Regions and witnesses that are down, or cannot commit.
+    /// Regions and witnesses that are down.
     pub down_sites: BTreeSet<RegionId>,
+    /// Regions that cannot commit. Their remaining nodes still vote in the control group.
+    pub without_quorum: BTreeSet<RegionId>,
     /// Those that run, but reach no other site.
     pub cut_off: BTreeSet<RegionId>,
 }
@@ -200,7 +202,7 @@ impl Cluster {
         let has_shard = self.shards(site).next().is_none() || self.shards(site).any(|shard| self.has_quorum(shard));
         let mut voters = self.voters.iter().filter(|voter| voter.0 == site);
         let is_lost_witness = self.metadata.is_witness(site) && !voters.any(|voter| self.is_up(*voter));
-        has_shard && !is_lost_witness && !self.down_sites.contains(&site)
+        has_shard && !is_lost_witness && !self.down_sites.contains(&site) && !self.without_quorum.contains(&site)
     }
 
     fn is_live(&self, site: RegionId) -> bool {

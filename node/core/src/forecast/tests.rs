@@ -92,6 +92,13 @@ fn a_recreated_control_group_gives_no_lease_to_a_region_that_is_cut_off() {
 }
 
 #[test]
+fn the_last_node_of_a_region_still_votes() {
+    let mut cluster = regions(3, FailoverMode::Automatic);
+    (cluster.groups, cluster.without_quorum, cluster.down_nodes) = (Vec::new(), [NA].into(), nodes(NA, 1..=2));
+    assert_eq!(primaries(&cluster, NodesLost(nodes(EU, 1..=2))), [Ok(EU), Ok(EU), Ok(THIRD)]);
+}
+
+#[test]
 fn a_region_with_one_shard_left_is_not_failed_over() {
     let mut cluster = regions(3, FailoverMode::Automatic);
     cluster.groups.push(Group { voters: (3..=5).map(NodeId).collect(), ..cluster.groups[0].clone() });
