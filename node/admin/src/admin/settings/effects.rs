@@ -19,11 +19,12 @@ pub struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    pub fn of(view: &'a View, is_minted: bool) -> Self {
+    /// `is_session` is false for a key outside the namespace's `session_keys`, which only counts for sizes and quotas.
+    pub fn of(view: &'a View, is_minted: bool, is_session: bool) -> Self {
         let (owner, is_saved) = (view.owner.as_deref(), matches!(view.kind, Kind::String | Kind::Hash));
-        let user = user_of(owner);
+        let user = user_of(owner).filter(|_| is_session);
         let created = owner.and_then(|owner| Mark::Created.of(owner)).unwrap_or(view.incarnation.stamp);
-        let created = (!is_minted && (is_saved || user.is_some())).then_some(created);
+        let created = (is_session && !is_minted && (is_saved || user.is_some())).then_some(created);
         Self { user, created, bytes: view.bytes, is_minted }
     }
 }
@@ -38,6 +39,8 @@ pub struct Tally {
     sessions_max: Option<u64>,
     bytes_max: Option<u64>,
     refuses_foreign_ids: bool,
+    /// Whether a session limit will meet other users than those that sessions are labelled with now.
+    limits_unknown_users: bool,
     by_user: HashMap<Box<[u8]>, u64>,
     too_old: u64,
     too_large: u64,
@@ -52,9 +55,12 @@ impl Tally {
         let stricter = |limit: fn(&Policy) -> u64| {
             Some(limit(new)).filter(|new| *new > 0 && (limit(old) == 0 || *new < limit(old)))
         };
+        let finds_same_users = (old.fields, &old.user_path, &old.guest_ids, &old.session_keys)
+            == (new.fields, &new.user_path, &new.guest_ids, &new.session_keys);
         let tally = Self {
             now,
-            per_user_max: stricter(|policy| policy.login_limits.sessions_per_user),
+            per_user_max: stricter(|policy| policy.login_limits.sessions_per_user).filter(|_| finds_same_users),
+            limits_unknown_users: !finds_same_users && new.login_limits.sessions_per_user > 0,
             lifetime_ms: stricter(|policy| policy.login_limits.lifetime_ms),
             size_max: stricter(|policy| policy.size_bytes_max),
             sessions_max: stricter(|policy| policy.sessions_max),
@@ -63,7 +69,7 @@ impl Tally {
             ..Self::default()
         };
         let limits = [tally.per_user_max, tally.lifetime_ms, tally.size_max, tally.sessions_max, tally.bytes_max];
-        (tally.refuses_foreign_ids || limits.iter().any(Option::is_some)).then_some(tally)
+        (tally.refuses_foreign_ids || tally.limits_unknown_users || limits.iter().any(Option::is_some)).then_some(tally)
     }
 
     pub fn add(&mut self, Session { user, created, bytes, is_minted }: Session<'_>) {
@@ -104,7 +110,15 @@ impl Tally {
         let effects = counts
             .into_iter()
             .filter_map(|(setting, count, before, after)| effect(Some(setting), count?, complete, (before, after)));
-        effects.collect()
+        let uncounted = (self.limits_unknown_users && (self.sessions > 0 || !complete)).then(|| SessionEffect {
+            setting: Some("max_sessions_per_user".to_owned()),
+            sessions: 0,
+            complete: false,
+            text: "Ends the sessions above the limit. They cannot be counted, because users will be found differently: make \
+                   that change without a limit first."
+                .to_owned(),
+        });
+        effects.chain(uncounted).collect()
     }
 }
 
@@ -167,6 +181,24 @@ mod tests {
             assert_eq!(effects.iter().map(|effect| effect.sessions).sum::<u64>(), expected, "{setting} = {to}");
             assert_eq!(effects.len(), usize::from(expected > 0));
         }
+    }
+
+    #[test]
+    fn a_lifetime_ends_no_key_that_is_not_a_session() {
+        let view = View { kind: Kind::String, ..View::default() };
+        assert_eq!([true, false].map(|is_session| Session::of(&view, false, is_session).created), [Some(0), None]);
+    }
+
+    #[test]
+    fn a_limit_for_users_that_are_not_known_yet_is_never_reported_as_harmless() {
+        let mut new = Policy::default();
+        for (setting, value) in [("fields", "json"), ("user_path", "user"), ("max_sessions_per_user", "1")] {
+            change(&mut new, setting, value).expect("valid");
+        }
+        let mut tally = Tally::new(&Policy::default(), &new, 0).expect("stricter");
+        assert_eq!(tally.effects(true), [], "there are no sessions");
+        tally.add(Session { user: None, created: None, bytes: 100, is_minted: false });
+        assert!(matches!(&tally.effects(true)[..], [SessionEffect { complete: false, .. }]));
     }
 
     #[test]

@@ -154,7 +154,7 @@ impl Trial<'_> {
             let Ok(Ok((lines, after))) = timeout_at(self.deadline, scan.page(place, PAGE)).await else { break };
             for line in &lines {
                 let is_minted = matches!(self.region.provenance(old.id, &line.id), Provenance::Minted(_));
-                tally.add(effects::Session::of(&line.view, is_minted));
+                tally.add(effects::Session::of(&line.view, is_minted, policy.is_session(&line.id)));
             }
             next = after;
         }
