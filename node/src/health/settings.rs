@@ -22,7 +22,13 @@ pub fn judge(seen: &Seen, _: &Thresholds) -> Option<Vec<Finding>> {
         }
     }
     let regions = world.regions.iter().filter(|region| region.phase != "forgotten").count();
-    if world.version > 0 && world.failover == "automatic" && world.sites() < AUTOMATIC_REGIONS_MIN {
+    // Retiring it also makes failover manual.
+    if let Some(witness) = world.witness.as_ref().filter(|_| regions == 1) {
+        let problem =
+            format!("The witness {} is of no use with one region, and its loss can stop that region.", witness.region);
+        let remedy = remedy::sojourn(&format!("region retire {}", remedy::word(&witness.region)), asked);
+        findings.push(kinds::CONTRADICTION.warning(&witness.region, problem, remedy));
+    } else if world.version > 0 && world.failover == "automatic" && world.sites() < AUTOMATIC_REGIONS_MIN {
         let problem =
             format!("Automatic failover needs at least {AUTOMATIC_REGIONS_MIN} regions; this cluster has {regions}.");
         let remedy = remedy::sojourn("region policy --failover operator", asked);
@@ -76,6 +82,7 @@ pub fn contradictions(policy: &Policy, others: usize) -> impl Iterator<Item = (&
 mod tests {
     use super::*;
     use crate::health::healthy;
+    use sojourn_admin::api::WitnessStatus;
 
     #[test]
     fn each_contradiction_names_the_setting_that_ends_it() {
@@ -90,6 +97,18 @@ mod tests {
         let set = |flag: &str| format!("sojourn namespace set shop {flag}");
         let expected = ["--idle-timeout 10m", "--size-warn 10KiB", "--fields json", "--ack geo"].map(set);
         assert_eq!(remedies, expected);
+    }
+
+    #[test]
+    fn a_witness_that_is_left_with_one_region_is_retired() {
+        let mut seen = healthy::world();
+        for world in seen.regions.iter_mut().filter_map(|region| region.world.as_mut()) {
+            world.regions.truncate(2);
+            world.regions[1].phase = "forgotten".to_owned();
+            world.witness = Some(WitnessStatus { region: "tie".to_owned(), behind: Vec::new() });
+        }
+        let found = judge(&seen, &Thresholds::usual()).expect("known");
+        assert_eq!(found[0].remedy, "sojourn region retire tie --node 10.0.0.1:7402");
     }
 
     #[test]

@@ -35,10 +35,10 @@ pub fn finding(asked: &SeenRegion, world: &Regions) -> Option<Finding> {
 
 /// The region that has taken over depends on the witness for its majority.
 fn last_region(asked: &SeenRegion, world: &Regions, witness: &str) -> Option<Finding> {
-    let (here, mut regions) = (asked.name(), world.regions.iter());
-    let lost = &regions.find(|region| region.phase == "open" && region.region != here)?.region;
+    let (here, phase) = (asked.name(), if world.sites() == 2 { "forgotten" } else { "open" });
+    let lost = &world.regions.iter().find(|region| region.phase == phase && region.region != here)?.region;
     let problem = format!(
-        "{lost} is failed over, so {here} needs the witness {witness} and all of its own voters for a majority. Bring a site back, or \
+        "{lost} is away, so {here} needs the witness {witness} and all of its own voters for a majority. Bring a site back, or \
          confirm that {lost} is down and force {here} to go on alone."
     );
     let force = remedy::sojourn(&format!("region failover {} --force", remedy::word(lost)), asked);

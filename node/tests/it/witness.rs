@@ -92,3 +92,33 @@ fn force_finishes_a_failover_that_was_begun_without_it() -> anyhow::Result<()> {
     assert_eq!(cluster.served_at(eu(0), "SET own v EX 3600"), "+OK");
     Ok(())
 }
+
+#[test]
+#[ignore = "waits for a failover and a lost quorum: run by .ci/full"]
+fn the_last_region_can_go_on_without_a_witness_that_was_not_retired() -> anyhow::Result<()> {
+    let mut cluster = Cluster::prepare(&Spec { unlisted: Some(2), ..crate::spec_with_defaults("na,eu,tie", 1) })?;
+    cluster.regions_mut()[2].configure(0, "region.witness", "true");
+    cluster.regions_mut().iter_mut().try_for_each(|region| region.start_node(0))?;
+    cluster.regions_mut()[..2].iter_mut().try_for_each(|region| region.wait_ready())?;
+    until("the cluster has bootstrapped", || cluster.get("/v1/regions")["regions"][1]["phase"] == "serving");
+    let (http, peers) = (cluster.regions()[2].first().http, cluster.regions()[2].first().peers.to_string());
+    cluster.done(&["region", "add", "tie", &peers, "--id", "2", "--witness", "--wait"]);
+    assert_eq!(cluster.served_at(na(0), "SET session kept EX 3600"), "+OK");
+
+    cluster.regions_mut()[1].kill(0)?;
+    until("eu is failed over", || cluster.get("/v1/regions")["regions"][1]["phase"] == "open");
+    assert!(cluster.done(&["region", "forget", "eu"]).out.contains("`sojourn region retire tie`"));
+    until("stopping the witness is warned of", || {
+        cluster.run(&["cluster", "ok-to-stop", "--node", &http.to_string()]).err.contains("all regions stop serving")
+    });
+    cluster.regions_mut()[2].kill(0)?;
+    until("the way out is named", || {
+        cluster.get("/v1/status")["findings"].to_string().contains("region failover eu --force")
+    });
+    assert!(cluster.done(&["region", "failover", "eu", "--force", "--dry-run"]).out.contains("a new control group"));
+    cluster.done(&["region", "failover", "eu", "--force"]);
+    assert_eq!(cluster.served_at(na(0), "EXISTS session"), ":1");
+    cluster.done(&["region", "retire", "tie"]);
+    assert_eq!(cluster.served_at(na(0), "SET other v EX 3600"), "+OK");
+    Ok(())
+}

@@ -76,13 +76,18 @@ pub(super) async fn homes(node: &Node) -> Option<SessionsByHome> {
 pub async fn fail_over(node: Node, Body(FailOver { region, force }): Body<FailOver>) -> Answer<Done> {
     tracing::info!(target: "audit", region, force, "failing over region");
     let (control, state) = world(&node)?;
-    let lost = named(&state, &region)?.id;
+    let (lost, is_forgotten) = named(&state, &region).map(|lost| (lost.id, lost.is_forgotten()))?;
     // With force it is also how the rest of the world goes on without a whole area.
     if !force && state.is_confined() {
         let view = control.view().await;
         check_heirs(&FailOverPlan::of(&state, lost, view.here, view.figures.as_ref(), None))?;
     }
-    control.fail_over(lost, force, node.backend.now_ms()).await.map_err(|error| explained(error, &state))?;
+    let is_recreated = || control.watch().borrow().as_ref().is_some_and(|now| now.founding() != state.founding());
+    match control.fail_over(lost, force, node.backend.now_ms()).await {
+        // The last region can only name a forgotten one when it has to go on without its witness.
+        Err(NotAgreed::Refused(_)) if is_forgotten && is_recreated() => {}
+        agreed => drop(agreed.map_err(|error| explained(error, &state))?),
+    }
     control.wait_applied(state.version + 1).await;
     Ok(DONE)
 }

@@ -134,7 +134,8 @@ impl Control {
             let exists =
                 directory.others().into_iter().any(|other| directory.location(other).is_some_and(|it| it.control > 0));
             return exists
-                .then_some("this region has not joined the cluster: if it is new, admit it with `sojourn region add`");
+                .then_some("this region has not joined the cluster: if it is new, admit it with `sojourn region add`; if it has lost its \
+                 data, run `sojourn region forget` on it and add it under a new name and number");
         };
         state.regions.get(here)?.is_forgotten().then_some("this region was removed from the cluster: stop its nodes")
     }

@@ -14,7 +14,7 @@ use sojourn_admin::{
 use sojourn_consensus::raft::{BEHIND_ENTRIES_MAX, SILENT_MS_MAX};
 use sojourn_core::{
     NodeId, RegionId,
-    forecast::{Cluster, Event, predict},
+    forecast::{Cluster, Event, Outage, predict},
 };
 use std::time::{Duration, Instant, SystemTime};
 use tokio::time::sleep;
@@ -54,11 +54,11 @@ pub async fn run(client: &Client, OkToStopArgs { wait, then, unless_all_wait }: 
     let then = Duration::from_millis(then.unwrap_or(0));
     let (mut said, mut announced, mut all_wait_since) = (None, None::<Instant>, None);
     loop {
-        let (mut status, mut need) = check(client, wait).await?;
+        let (mut status, mut world, mut need) = check(client, wait).await?;
         if wait && need.is_none() {
             // Reserve first, then look again: of two nodes that do so, at least one sees the other.
             announce(client, StopIntent::Reserved, then + INTENT_TTL).await;
-            ((status, need), announced) = (check(client, wait).await?, None);
+            ((status, world, need), announced) = (check(client, wait).await?, None);
         }
         all_wait_since = all_wait(&status).then(|| all_wait_since.unwrap_or_else(Instant::now));
         let is_shut_down =
@@ -66,6 +66,8 @@ pub async fn run(client: &Client, OkToStopArgs { wait, then, unless_all_wait }: 
         let node = &status.answered_by;
         let Some(need) = need.filter(|_| !is_shut_down) else {
             let why = if is_shut_down { "All nodes of the region are stopping. " } else { "" };
+            let this = status.members.iter().find(|member| member.node == *node);
+            output::say(&this.map(|this| outage_warnings(&world, Some(&status), this.id)).unwrap_or_default());
             output::print(&format!("{why}{node} can be stopped.\n"))?;
             sleep(then).await;
             return Ok(());
@@ -86,12 +88,12 @@ pub async fn run(client: &Client, OkToStopArgs { wait, then, unless_all_wait }: 
     }
 }
 
-/// The region's status, and why the node is needed.
-async fn check(client: &Client, takes_turns: bool) -> anyhow::Result<(Status, Option<String>)> {
+/// The status of the region and of the cluster, and why the node is needed.
+async fn check(client: &Client, takes_turns: bool) -> anyhow::Result<(Status, Regions, Option<String>)> {
     let (status, world): (Status, Regions) = (client.status().await?, client.call(operations::get_regions()).await?);
     let now = SystemTime::UNIX_EPOCH.elapsed()?.as_secs();
     let need = need_of_region(&status).or_else(|| need_of_world(&status, &world, takes_turns.then_some(now)));
-    Ok((status, need))
+    Ok((status, world, need))
 }
 
 /// A failure is no reason to stop early: the node may be of an earlier version, or the user only a viewer.
@@ -114,6 +116,26 @@ fn all_wait(status: &Status) -> bool {
 
 /// Fewer voters never have a quorum without each of them, so waiting would not help.
 const REDUNDANT_VOTERS_MIN: usize = 3;
+
+/// What stops with a node that may be stopped only because waiting would not help. A witness has no `status`.
+pub fn outage_warnings(world: &Regions, status: Option<&Status>, id: u64) -> String {
+    let (mut cluster, here) = (world.to_cluster(), world.id_of(&world.here).unwrap_or_default());
+    status.inspect(|status| status.add_to(&mut cluster, here));
+    let now = predict(&cluster, &Event::Nothing);
+    let after = predict(&cluster, &Event::NodesLost([(here, NodeId(id))].into()));
+    let mut text = String::new();
+    if let Some(status) = status.filter(|_| after.stopped_groups != now.stopped_groups) {
+        text += &format!("Warning: {} has too few replicas to keep a quorum while this node is down.\n", status.region);
+    }
+    if now.has_control_quorum && !after.has_control_quorum {
+        let effect = match after.outages().any(|(_, why)| why == Outage::NoLease) {
+            true => "all regions stop serving",
+            false => "namespaces and regions cannot be changed",
+        };
+        text += &format!("Warning: the control group has too few voters, so {effect} while this node is down.\n");
+    }
+    text
+}
 
 fn need_of_region(status: &Status) -> Option<String> {
     let (mut cluster, region) = (Cluster::default(), RegionId::default());
@@ -194,6 +216,22 @@ mod tests {
         };
         let needed = |voters| (0..voters).filter(|missing| is_needed(voters, *missing)).collect::<Vec<_>>();
         assert_eq!([1, 2, 3, 4, 5].map(needed), [vec![], vec![], vec![1], vec![1], vec![2]]);
+    }
+
+    #[test]
+    fn an_outage_that_waiting_cannot_avoid_is_named() {
+        let seen = crate::health::healthy::world().regions.remove(0);
+        let (mut status, mut world) = (seen.status, seen.world.expect("known"));
+        let (id, last) = (status.members[0].id, status.members[2].node.clone());
+        assert_eq!(outage_warnings(&world, Some(&status), id), "");
+
+        status.groups.iter_mut().for_each(|group| group.replicas.retain(|replica| replica.node != last));
+        assert!(outage_warnings(&world, Some(&status), id).starts_with("Warning: na has too few replicas"));
+
+        world.regions.truncate(2);
+        let voter = |region: &str| Voter { region: region.to_owned(), node: id, name: None, silent: false };
+        world.control.as_mut().expect("known").voters = ["na", "eu"].map(voter).into();
+        assert!(outage_warnings(&world, None, id).contains("so all regions stop serving"));
     }
 
     #[test]

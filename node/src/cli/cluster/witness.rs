@@ -1,9 +1,13 @@
 //! `sojourn cluster ok-to-stop` at a witness, which has no region to ask about, only its vote in the control group.
 
-use super::ok_to_stop::{OkToStopArgs, need_of_control_group};
+use super::ok_to_stop::{OkToStopArgs, need_of_control_group, outage_warnings};
 use crate::cli::{client::Client, output};
 use anyhow::ensure;
-use sojourn_admin::{IS_WITNESS, api::Regions, operations};
+use sojourn_admin::{
+    IS_WITNESS,
+    api::{Regions, Voter},
+    operations,
+};
 use std::time::{Duration, SystemTime};
 use tokio::time::sleep;
 
@@ -23,6 +27,7 @@ pub async fn ok_to_stop(client: &Client, args: OkToStopArgs) -> anyhow::Result<(
         let world = client.call(operations::get_regions()).await?;
         let now = SystemTime::UNIX_EPOCH.elapsed()?.as_secs();
         let Some(need) = need(&world, args.wait.then_some(now)) else {
+            output::say(&own_vote(&world).map(|own| outage_warnings(&world, None, own.node)).unwrap_or_default());
             // No clients are sent here, so `--then` has nothing to wait for.
             return output::print(&format!("The witness {} can be stopped.\n", world.here));
         };
@@ -40,7 +45,10 @@ pub async fn ok_to_stop(client: &Client, args: OkToStopArgs) -> anyhow::Result<(
 }
 
 fn need(world: &Regions, now: Option<u64>) -> Option<String> {
-    let voters = &world.control.as_ref()?.voters;
-    let own = voters.iter().find(|voter| voter.region == world.here)?;
-    need_of_control_group(voters, (&own.region, own.node), now)
+    let own = own_vote(world)?;
+    need_of_control_group(&world.control.as_ref()?.voters, (&own.region, own.node), now)
+}
+
+fn own_vote(world: &Regions) -> Option<&Voter> {
+    world.control.as_ref()?.voters.iter().find(|voter| voter.region == world.here)
 }

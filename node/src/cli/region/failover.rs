@@ -11,6 +11,7 @@ use sojourn_admin::{
     api::{Done, FailBack, FailBackCondition, FailOver, FailOverPlan, HandedOver, RegionName, RegionStatus, Regions},
     operations,
 };
+use sojourn_core::control::AUTOMATIC_REGIONS_MIN;
 use sojourn_gateway::notation::about;
 use std::time::Duration;
 
@@ -64,14 +65,14 @@ pub async fn fail_over(client: &Client, args: FailOverArgs) -> anyhow::Result<()
     let FailOverArgs { name, force, plan, consent, follow } = args;
     let what_if = RegionName { region: name.clone() };
     let planned = client.call(operations::plan_failover(&what_if)).await;
+    let warning = match force {
+        true => warning(&client.call(operations::get_regions()).await?).unwrap_or_default(),
+        false => String::new(),
+    };
     if plan.dry_run {
-        return plan.print(&planned?, |planned| foreseen(&name, force, planned));
+        return plan.print(&planned?, |planned| foreseen(&name, force, planned) + &warning);
     }
-    let mut text = or_why_not(planned.map(|planned| foreseen(&name, force, &planned)))?;
-    if force && let Some(warning) = warning(&client.call(operations::get_regions()).await?) {
-        text.push_str(&warning);
-    }
-    consent.ask(&text)?;
+    consent.ask(&(or_why_not(planned.map(|planned| foreseen(&name, force, &planned)))? + &warning))?;
     client.call(operations::fail_over(&FailOver { region: name.clone(), force })).await?;
     output::print(&format!("Failover of {name} started; `sojourn region status --watch` shows the new primary\n"))?;
     follow
@@ -136,13 +137,26 @@ pub async fn forget(client: &Client, ForgetArgs { name, consent }: ForgetArgs) -
         ));
     }
     let mut foreseen = format!("{name} can never rejoin with its data, and its unreplicated writes will be lost.\n");
+    let next_step = status.as_ref().map(step_after_forgetting).unwrap_or_default();
     foreseen += &or_why_not(status.map(|status| lost_with(&status, &name)))?;
     consent.ask_for_name(&name, &foreseen)?;
     client.call(operations::forget_region(&RegionName { region: name.clone() })).await?;
     output::print(&format!(
         "{name} was removed from the cluster. Delete it from `world.regions` on every node at the next configuration \
-         change.\n"
+         change.\n{next_step}"
     ))
+}
+
+/// With too few sites for automatic failover, leases only add a way to fail.
+fn step_after_forgetting(before: &Regions) -> String {
+    let command = match &before.witness {
+        Some(witness) => format!("retire {}", witness.region),
+        None if before.failover == "automatic" && before.sites() <= AUTOMATIC_REGIONS_MIN => {
+            "policy --failover operator".to_owned()
+        }
+        None => return String::new(),
+    };
+    format!("Now run `sojourn region {command}`. Until then, the loss of one site can stop the other.\n")
 }
 
 /// What is lost with a region because it stays in its area.
@@ -286,6 +300,16 @@ mod tests {
         let figures = Figures { leader: NodeId(1), term: 3, ..Figures::default() };
         assert_eq!(warning_of(&View { figures: Some(figures), ..view }), None);
         assert_eq!(warning(&Regions::new("eu", here, None)), None, "there is no other region");
+    }
+
+    #[test]
+    fn forgetting_the_third_site_names_the_step_that_ends_leases() {
+        let mut status = crate::health::healthy::world().regions.remove(0).world.expect("known");
+        assert!(step_after_forgetting(&status).contains("`sojourn region policy --failover operator`"));
+        status.failover = "operator".to_owned();
+        assert_eq!(step_after_forgetting(&status), "");
+        status.witness = Some(sojourn_admin::api::WitnessStatus { region: "tie".to_owned(), behind: Vec::new() });
+        assert!(step_after_forgetting(&status).contains("`sojourn region retire tie`"));
     }
 
     #[test]

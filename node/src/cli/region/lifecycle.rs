@@ -117,7 +117,9 @@ pub async fn retire(client: &Client, RetireArgs { name, plan, consent }: RetireA
             Err(_) => client.turn_to_another(),
         }
     }
-    output::print(&format!("{name} is retired. Stop its nodes, and delete it from `world.regions` when convenient.\n"))
+    output::print(&format!(
+        "{name} is retired. Stop its nodes, and delete it from any `world.regions` that lists it.\n"
+    ))
 }
 
 fn page(RegionChange { steps, done, notes }: &RegionChange) -> String {
