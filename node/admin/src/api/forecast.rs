@@ -54,8 +54,11 @@ impl Regions {
             cluster.down_nodes.extend(voter.silent.then_some(node));
         }
         for RegionStatus { id, region, silent_ms, .. } in &self.regions {
-            cluster.down_sites.extend((*silent_ms > Some(UNREACHABLE_AFTER_MS)).then_some(RegionId(*id)));
-            cluster.without_quorum.extend(self.has_lost_most_voters(region).then_some(RegionId(*id)));
+            if *silent_ms > Some(UNREACHABLE_AFTER_MS) {
+                cluster.down_sites.insert(RegionId(*id));
+            } else if self.has_lost_most_voters(region) {
+                cluster.without_quorum.insert(RegionId(*id));
+            }
         }
         cluster
     }
