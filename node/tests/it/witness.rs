@@ -61,9 +61,7 @@ fn a_witness_makes_failover_automatic_and_holds_no_session() -> anyhow::Result<(
     Ok(())
 }
 
-#[test]
-#[ignore = "waits for two failovers: run by .ci/full"]
-fn force_finishes_a_failover_that_was_begun_without_it() -> anyhow::Result<()> {
+fn with_admitted_witness() -> anyhow::Result<Cluster> {
     let mut cluster = Cluster::prepare(&Spec { unlisted: Some(2), ..crate::spec_with_defaults("na,eu,tie", 1) })?;
     cluster.regions_mut()[2].configure(0, "region.witness", "true");
     cluster.regions_mut().iter_mut().try_for_each(|region| region.start_node(0))?;
@@ -71,6 +69,13 @@ fn force_finishes_a_failover_that_was_begun_without_it() -> anyhow::Result<()> {
     until("the cluster has bootstrapped", || cluster.get("/v1/regions")["regions"][1]["phase"] == "serving");
     let peers = cluster.regions()[2].first().peers.to_string();
     cluster.done(&["region", "add", "tie", &peers, "--id", "2", "--witness", "--wait"]);
+    Ok(cluster)
+}
+
+#[test]
+#[ignore = "waits for two failovers: run by .ci/full"]
+fn force_finishes_a_failover_that_was_begun_without_it() -> anyhow::Result<()> {
+    let mut cluster = with_admitted_witness()?;
     assert_eq!(cluster.served_at(na(0), "SET session kept EX 3600"), "+OK");
     cluster.wait_for_count(eu(0), 1);
 
@@ -96,13 +101,8 @@ fn force_finishes_a_failover_that_was_begun_without_it() -> anyhow::Result<()> {
 #[test]
 #[ignore = "waits for a failover and a lost quorum: run by .ci/full"]
 fn the_last_region_can_go_on_without_a_witness_that_was_not_retired() -> anyhow::Result<()> {
-    let mut cluster = Cluster::prepare(&Spec { unlisted: Some(2), ..crate::spec_with_defaults("na,eu,tie", 1) })?;
-    cluster.regions_mut()[2].configure(0, "region.witness", "true");
-    cluster.regions_mut().iter_mut().try_for_each(|region| region.start_node(0))?;
-    cluster.regions_mut()[..2].iter_mut().try_for_each(|region| region.wait_ready())?;
-    until("the cluster has bootstrapped", || cluster.get("/v1/regions")["regions"][1]["phase"] == "serving");
-    let (http, peers) = (cluster.regions()[2].first().http, cluster.regions()[2].first().peers.to_string());
-    cluster.done(&["region", "add", "tie", &peers, "--id", "2", "--witness", "--wait"]);
+    let mut cluster = with_admitted_witness()?;
+    let http = cluster.regions()[2].first().http;
     assert_eq!(cluster.served_at(na(0), "SET session kept EX 3600"), "+OK");
 
     cluster.regions_mut()[1].kill(0)?;
