@@ -78,7 +78,13 @@ fn measure(region: &mut Region, plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyh
     target.addresses.remove(restart::NODE);
     target.protocol = Protocol::Expiring(sessions.div_ceil(per_s));
     let start = |operation, first| {
-        let load = Load { operation, keys: Keys::Counting(first), values: values.clone(), connections: CONNECTIONS };
+        let load = Load {
+            operation,
+            keys: Keys::Counting(first),
+            values: values.clone(),
+            connections: CONNECTIONS,
+            pipeline: 1,
+        };
         steady(target.clone(), load, per_s as f64)
     };
     let (writes, reads) = (start(Operation::Create, next)?, start(Operation::Get, next - sessions / 2)?);

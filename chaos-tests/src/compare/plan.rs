@@ -54,6 +54,8 @@ pub struct Workload {
     pub value_bytes: usize,
     /// How many connections.
     pub connections: usize,
+    /// How many requests each sends before it waits. Only stores with the Redis protocol get more than one.
+    pub pipeline: u64,
     /// How often each session is asked for.
     pub distribution: Distribution,
     /// How many sessions there are.
@@ -65,11 +67,17 @@ const HEADLINE: Workload = Workload {
     operation: Operation::Update,
     value_bytes: 1024,
     connections: 64,
+    pipeline: 1,
     distribution: Distribution::Uniform,
     sessions: 50_000,
 };
 
 impl Workload {
+    /// Saves and reads in pipelines of 16, and otherwise like this load.
+    fn pipelined(self) -> [Self; 2] {
+        [Operation::Update, Operation::Get].map(|operation| Self { operation, pipeline: 16, ..self })
+    }
+
     /// Whether this is the load that ratios are taken from.
     pub fn is_headline(&self) -> bool {
         Self { operation: HEADLINE.operation, sessions: HEADLINE.sessions, ..*self } == HEADLINE
@@ -82,7 +90,8 @@ impl Workload {
             Distribution::Zipf => ", zipf",
         };
         let kib = (self.value_bytes as f64 / 10.24).round() / 100.0;
-        format!("{} {kib} KiB, {} connections{distribution}", self.operation.name(), self.connections)
+        let pipeline = if self.pipeline > 1 { format!(", pipelines of {}", self.pipeline) } else { String::new() };
+        format!("{} {kib} KiB, {} connections{distribution}{pipeline}", self.operation.name(), self.connections)
     }
 }
 
@@ -132,7 +141,7 @@ impl Plan {
         Self {
             stores: Store::ALL.to_vec(),
             parts: vec![Part::Syncs, Part::Rates, Part::Failover],
-            workloads: workloads.to_vec(),
+            workloads: [workloads, workloads[0].pipelined()].concat(),
             rounds: 3,
             warm_up: Duration::from_millis(300),
             measured: Duration::from_millis(1500),
@@ -159,6 +168,7 @@ impl Plan {
                 workloads.push(Workload { distribution: Distribution::Zipf, ..headline });
             }
         }
+        workloads.extend(HEADLINE.pipelined());
         Self {
             parts: Part::ALL.to_vec(),
             workloads,
@@ -174,6 +184,9 @@ impl Plan {
 
     /// A few seconds, to see that everything works.
     pub fn smoke(place: PathBuf) -> Self {
+        let small = Workload { connections: 8, sessions: 200, ..HEADLINE };
+        let single =
+            [Operation::Create, Operation::Update, Operation::Get].map(|operation| Workload { operation, ..small });
         Self {
             parts: Part::ALL.to_vec(),
             rounds: 1,
@@ -185,9 +198,7 @@ impl Plan {
             churn: Duration::from_secs(3),
             churn_per_s: 50,
             verified_writes: 20,
-            workloads: [Operation::Create, Operation::Update, Operation::Get]
-                .map(|operation| Workload { operation, connections: 8, sessions: 200, ..HEADLINE })
-                .to_vec(),
+            workloads: [&single[..], &small.pipelined()].concat(),
             ..Self::quick(place)
         }
     }

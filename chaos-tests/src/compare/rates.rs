@@ -23,6 +23,8 @@ pub struct Rate {
     pub headline: bool,
     /// The operation's name.
     pub operation: &'static str,
+    /// Requests in one pipeline.
+    pub pipeline: u64,
     /// Which store.
     pub store: &'static str,
     /// Operations per second.
@@ -84,9 +86,10 @@ pub(super) fn compare(
     created: &mut u64,
     tell: &mut dyn FnMut(&str),
 ) -> anyhow::Result<Vec<Rate>> {
+    let running = Vec::from_iter(running.iter().filter(|one| workload.pipeline == 1 || one.store.speaks_resp()));
     let mut turns: BTreeMap<Store, Vec<Turn>> = BTreeMap::new();
     for _ in 0..plan.rounds {
-        for store in running {
+        for store in &running {
             turns.entry(store.store).or_default().push(turn(store, workload, plan, *created)?);
         }
         // Each round creates or views other sessions.
@@ -123,6 +126,7 @@ fn turn(running: &Running, workload: &Workload, plan: &Plan, created: u64) -> an
         Operation::Update | Operation::Get => Keys::drawn(workload.sessions, workload.distribution),
     };
     let load = Load::new(workload.operation, keys, workload.value_bytes, workload.connections);
+    let load = Load { pipeline: workload.pipeline, ..load };
     let mut before = Ok(Usage::default());
     let measured = load.run(&running.target, plan.turn(), || before = running.usage());
     let measured = measured.with_context(|| format!("{} of {}", workload.name(), running.failed()))?;
@@ -137,6 +141,7 @@ fn summary(store: Store, workload: &Workload, turns: &[Turn]) -> Rate {
         workload: workload.name(),
         headline: workload.is_headline(),
         operation: workload.operation.name(),
+        pipeline: workload.pipeline,
         store: store.name(),
         operations_per_s: of(&|turn| turn.measured.rate()),
         p50_ms: of(&|turn| turn.measured.latency_ms(50.0)),

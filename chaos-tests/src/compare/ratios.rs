@@ -21,6 +21,13 @@ pub(super) fn of(report: &Report) -> Ratios {
         let views = report.rates.iter().filter(|rate| rate.operation == "view");
         add(&format!("view_vs_{name}"), beside(peer, views.map(|rate| (rate.store, rate.operations_per_s))));
         add(&format!("create_vs_{name}"), rate("create", peer, |rate| rate.operations_per_s));
+        for (kind, operation) in [("write", "update"), ("read", "get")] {
+            let rates = report.rates.iter().filter(|rate| rate.pipeline > 1 && rate.operation == operation);
+            add(
+                &format!("pipelined_{kind}_vs_{name}"),
+                beside(peer, rates.map(|rate| (rate.store, rate.operations_per_s))),
+            );
+        }
     }
     for (name, peer) in [("etcd", Store::Etcd), ("redis", Store::RedisAlone)] {
         add(&format!("read_vs_{name}"), rate("get", peer, |rate| rate.operations_per_s));

@@ -80,7 +80,7 @@ fn costs(plan: &Plan, spec: &Spec, tell: &mut dyn FnMut(&str)) -> anyhow::Result
             Operation::Miss => (Keys::Counting(sessions), workload.connections * LOOKUP_CONNECTIONS_FACTOR),
             _ => (Keys::Cycling(0, sessions), workload.connections),
         };
-        let load = Load { operation, keys, values: values.clone(), connections };
+        let load = Load { operation, keys, values: values.clone(), connections, pipeline: 1 };
         let stop = Stop::Operations(workload.sessions * plan.rounds as u64);
         let (measured, busy, busy_s) = used(&world, || load.run(&target, stop, || {}))?;
         let [remote_cpu_us, home_cpu_us, syncs, log_bytes, wan_bytes] =

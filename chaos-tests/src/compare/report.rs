@@ -58,8 +58,8 @@ pub struct Report {
 impl Report {
     /// Syncs of all servers of a store per write, with 64 connections.
     fn syncs_per_write(&self, rate: &Rate) -> String {
-        let syncs =
-            self.syncs.iter().find(|syncs| syncs.store == rate.store && !matches!(rate.operation, "get" | "view"));
+        let is_single_write = rate.pipeline == 1 && !matches!(rate.operation, "get" | "view");
+        let syncs = self.syncs.iter().find(|syncs| syncs.store == rate.store && is_single_write);
         syncs.map_or_else(String::new, |syncs| format!("{:.2}", syncs.syncs_per_write_at_64))
     }
 

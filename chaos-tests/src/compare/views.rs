@@ -21,7 +21,7 @@ const LONG_INTERVAL: &str = "1h";
 
 pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Vec<Rate>> {
     let (sessions, mut running, mut filled) = (plan.sessions_held, Vec::new(), Instant::now());
-    for store in plan.stores.iter().filter(|store| !matches!(store, Store::Etcd | Store::Nats)) {
+    for store in plan.stores.iter().filter(|store| store.speaks_resp()) {
         let started = store.start(&plan.place, false)?;
         fill_pipelined(&started.target, sessions, &Values::varied(VALUE_BYTES)).with_context(|| started.failed())?;
         running.push(started);
@@ -34,6 +34,7 @@ pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Vec
         operation: Operation::View,
         value_bytes: VALUE_BYTES,
         connections: 64,
+        pipeline: 1,
         distribution: Distribution::Uniform,
         sessions,
     };

@@ -49,12 +49,14 @@ pub struct Load {
     pub values: Values,
     /// How many connections ask at a time.
     pub connections: usize,
+    /// How many operations a connection sends before it waits. Each counts with the latency of all. Only for [`Stop::After`].
+    pub pipeline: u64,
 }
 
 impl Load {
     /// With values of so many bytes, as sessions have them.
     pub fn new(operation: Operation, keys: Keys, value_bytes: usize, connections: usize) -> Self {
-        Self { operation, keys, values: Values::new(value_bytes), connections }
+        Self { operation, keys, values: Values::new(value_bytes), connections, pipeline: 1 }
     }
 
     /// Sends it and waits for its end. `on_start` is called when the warm-up is over.
@@ -123,7 +125,7 @@ impl Shared<'_> {
         }
         self.until.set(self.until.get().map(|until| until.max(answered)));
         let latency_us = (answered - asked).as_micros().clamp(1, LATENCY_US_MAX.into()) as u64;
-        Ok(self.latency_us.borrow_mut().record(latency_us)?)
+        Ok(self.latency_us.borrow_mut().record_n(latency_us, self.load.pipeline)?)
     }
 }
 
@@ -183,19 +185,21 @@ async fn stalled(begun: &Cell<u64>) {
 async fn work(shared: &Shared<'_>, mut connection: Connection, seed: u64) -> anyhow::Result<()> {
     let load = shared.load;
     let mut random = SmallRng::seed_from_u64(seed);
+    let mut sessions = Vec::new();
     loop {
         let begun = shared.begun.get();
         if shared.stop == Stop::Operations(begun) {
             return Ok(());
         }
-        shared.begun.set(begun + 1);
-        let key = key_of(load.keys.draw(begun, &mut random));
+        shared.begun.set(begun + load.pipeline);
+        let draw = |number| (key_of(load.keys.draw(number, &mut random)), load.values.draw(&mut random));
+        sessions.clear();
+        sessions.extend((begun..begun + load.pipeline).map(draw));
         let asked = Instant::now();
         if shared.is_over(asked) {
             return Ok(());
         }
-        let value = load.values.draw(&mut random);
-        let refused = connection.until_done(load.operation, &key, value).await?;
+        let refused = connection.until_all_done(load.operation, &sessions).await?;
         shared.refused.set(shared.refused.get() + refused);
         shared.note(asked, Instant::now())?;
     }

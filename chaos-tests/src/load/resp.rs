@@ -3,7 +3,7 @@
 use super::{
     keys::KEY_BYTES,
     net::connect,
-    target::{Confirm, Refused},
+    target::{Confirm, Operation, Refused},
 };
 use anyhow::{bail, ensure};
 use sojourn_test_kit::client::{
@@ -87,14 +87,39 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RespConnection<S> {
             encode(&[b"SET", key, value, b"PXAT", deadline_ms.to_string().as_bytes()], &mut self.out);
         }
         self.send().await?;
-        let mut are_written = true;
-        for _ in sessions {
-            match self.answer(|reply| ensure_is(reply, reply == Glance::Ok)).await {
-                Err(error) if error.is::<Refused>() => are_written = false,
+        Ok(self.answers(sessions.len(), |reply| reply == Glance::Ok).await? == 0)
+    }
+
+    /// Reads or writes sessions in one pipeline, whose writes are confirmed together. Returns how many were refused for now.
+    pub async fn pipeline(
+        &mut self,
+        operation: Operation,
+        sessions: &[([u8; KEY_BYTES], &[u8])],
+    ) -> anyhow::Result<u64> {
+        self.out.clear();
+        if operation == Operation::Get {
+            sessions.iter().for_each(|(key, _)| encode(&[b"GET", key], &mut self.out));
+            self.send().await?;
+            return self.answers(sessions.len(), |reply| matches!(reply, Glance::Bytes(_))).await;
+        }
+        for (key, value) in sessions {
+            encode(&[b"SET", key, value, b"EX", self.lifetime_s.as_bytes()], &mut self.out);
+        }
+        self.send_writes().await?;
+        let refused = self.answers(sessions.len(), |reply| reply == Glance::Ok).await?;
+        self.confirmation().await.map(|()| refused)
+    }
+
+    /// Waits for so many replies. Returns how many are refusals for now.
+    async fn answers(&mut self, count: usize, is_expected: fn(Glance<'_>) -> bool) -> anyhow::Result<u64> {
+        let mut refused = 0;
+        for _ in 0..count {
+            match self.answer(|reply| ensure_is(reply, is_expected(reply))).await {
+                Err(error) if error.is::<Refused>() => refused += 1,
                 answered => answered?,
             }
         }
-        Ok(are_written)
+        Ok(refused)
     }
 
     async fn send(&mut self) -> anyhow::Result<()> {
@@ -130,13 +155,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RespConnection<S> {
 
     /// Sends the encoded write, and waits until it counts as done.
     async fn write(&mut self, expected: Glance<'_>) -> anyhow::Result<()> {
+        self.send_writes().await?;
+        self.answer(|reply| ensure_is(reply, reply == expected)).await?;
+        self.confirmation().await
+    }
+
+    async fn send_writes(&mut self) -> anyhow::Result<()> {
         match self.confirm {
             Confirm::None => {}
             Confirm::Received => encode(&[b"WAIT", b"1", CONFIRM_MS], &mut self.out),
             Confirm::Synced => encode(&[b"WAITAOF", b"1", b"1", CONFIRM_MS], &mut self.out),
         }
-        self.send().await?;
-        self.answer(|reply| ensure_is(reply, reply == expected)).await?;
+        self.send().await
+    }
+
+    async fn confirmation(&mut self) -> anyhow::Result<()> {
         match self.confirm {
             Confirm::None => Ok(()),
             Confirm::Received => self.replicas().await,

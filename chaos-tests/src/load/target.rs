@@ -172,4 +172,25 @@ impl Connection {
         }
         Ok(refused)
     }
+
+    /// The same for several sessions in one pipeline, all of which is repeated after a refusal. Only for reads and writes over the Redis
+    /// protocol without TLS.
+    pub(super) async fn until_all_done(
+        &mut self,
+        operation: Operation,
+        sessions: &[([u8; KEY_BYTES], &[u8])],
+    ) -> anyhow::Result<u64> {
+        let mut refused = 0;
+        loop {
+            match (&mut *self, sessions) {
+                (_, [(key, value)]) => return self.until_done(operation, key, value).await,
+                (Self::Resp(connection), _) => match connection.pipeline(operation, sessions).await? {
+                    0 => return Ok(refused),
+                    more => refused += more,
+                },
+                _ => anyhow::bail!("pipelines need the Redis protocol without TLS"),
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
 }

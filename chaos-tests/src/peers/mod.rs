@@ -42,6 +42,11 @@ pub enum Store {
 }
 
 impl Store {
+    /// Whether it has the Redis protocol.
+    pub fn speaks_resp(self) -> bool {
+        !matches!(self, Self::Etcd | Self::Nats)
+    }
+
     /// All of them; Sojourn first.
     pub const ALL: [Self; 6] =
         [Self::Sojourn, Self::Etcd, Self::RedisWait, Self::RedisAlone, Self::ValkeyWaitaof, Self::Nats];

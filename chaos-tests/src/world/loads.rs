@@ -38,7 +38,8 @@ pub(super) fn create(
     values: Values,
     connections: usize,
 ) -> anyhow::Result<u64> {
-    let load = Load { operation: Operation::Create, keys: Keys::Counting(sessions.start), values, connections };
+    let load =
+        Load { operation: Operation::Create, keys: Keys::Counting(sessions.start), values, connections, pipeline: 1 };
     let going = steady(Target::of(&world.regions()[0]), load, plan.operations_per_s)?;
     sleep(Duration::from_secs_f64((sessions.end - sessions.start) as f64 / plan.operations_per_s));
     let count = going.end()?.len() as u64;

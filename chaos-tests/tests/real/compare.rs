@@ -15,7 +15,9 @@ fn every_store_is_compared_and_syncs_what_it_acknowledges() -> anyhow::Result<()
     let report = compare(&plan, &mut |_| {})?;
     assert_eq!(report.syncs.len(), plan.stores.len());
     let views = report.rates.iter().filter(|rate| rate.operation == "view").count();
-    assert_eq!((views > 0, report.rates.len() - views), (true, plan.stores.len() * plan.workloads.len()));
+    let pipelined = report.rates.iter().filter(|rate| rate.pipeline == 16).count();
+    assert_eq!((views > 0, report.rates.len() - views - pipelined), (true, plan.stores.len() * 3));
+    assert_eq!(pipelined, 2 * plan.stores.iter().filter(|store| store.speaks_resp()).count());
     assert!(report.ratios.contains_key("restart_s") && report.ratios.contains_key("write_p99_while_joining"));
     assert!(report.ratios["read_with_tls_and_user_vs_without"] > 0.0);
     let json = serde_json::to_value(&report)?;
