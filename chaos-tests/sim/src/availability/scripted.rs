@@ -9,8 +9,8 @@ use super::{
 use crate::runner::SimArgs;
 use clap::{Args, Command, FromArgMatches};
 use futures::future::join_all;
-use sojourn_cluster::backend::Backend;
-use sojourn_core::{NodeId, RegionId, ShardId, Slot, control::Phase, placement::GroupName, policy::Consistency};
+use sojourn_cluster::backend::{Backend, Unavailable};
+use sojourn_core::{NodeId, Op, RegionId, ShardId, Slot, control::Phase, placement::GroupName, policy::Consistency};
 use sojourn_storage::env::tasks;
 
 /// Runs `script` from the start of a fault, in a cluster with default settings.
@@ -360,5 +360,37 @@ async fn a_node_that_resumes_without_a_lease_fails_no_request() {
         assert_eq!(reply.await, Some(vec!["1".to_owned()]));
     };
     play_script(Fault::LinkCut, |scenario| (scenario.shards, scenario.delay) = (1, Duration::from_millis(80)), script)
+        .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_disk_does_not_deny_a_write_whose_reply_was_lost() {
+    let script = async |run: &Arc<Run>| {
+        let [home, visited, _] = regions(run);
+        Connection::new(run, home).send(Operation::Login, Home::In(home), "SET counter 0").await;
+        run.until(run.scenario.fault_at).await;
+        let running = |node| run.cluster.running(node).expect("it is up");
+        let key = crate::asking::key("counter").expect("a key");
+        let command = crate::asking::nameless(&key, Op::Increment { by: 1 });
+        let traveller = running(Node { region: visited, machine: 0 });
+        let written = traveller.spawn(|node| async move { node.pipeline().write(vec![command]).await });
+
+        let topology = running(Node { region: home, machine: 0 }).node.pipeline().topology();
+        let leader = Node { region: home, machine: topology.leader(ShardId(0)).expect("a leader").id.0 as usize - 1 };
+        for remote in Node::all().filter(|node| node.region != home) {
+            run.cluster.wan.hush(leader.id(), remote.id(), true);
+        }
+        sleep(2 * run.scenario.delay).await;
+        let log = running(leader).node.storage.log().clone();
+        let taken = Vec::from_iter(std::iter::from_fn(|| log.reserve(&[1 << 10], 48 << 10)));
+
+        let outcomes = written.await.expect("it is up");
+        assert!(!matches!(outcomes[..], [Err(Unavailable::DiskFull)]), "an applied write was refused");
+        drop(taken);
+        run.cluster.wan.heal();
+        let count = Connection::new(run, home).send(Operation::Read, Home::In(home), "GET counter").await;
+        assert_eq!(count, Some(vec!["1".to_owned()]));
+    };
+    play_script(Fault::None, |scenario| (scenario.shards, scenario.delay) = (1, Duration::from_millis(80)), script)
         .await;
 }

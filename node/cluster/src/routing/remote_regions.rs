@@ -8,7 +8,7 @@ use crate::{
     rpc::{
         Deadline,
         messages::requests::OpenRequests,
-        region_client::{Asked, RegionClient},
+        region_client::{Asked, RegionClient, Responded},
         remote,
     },
 };
@@ -190,8 +190,19 @@ fn send_writes(
 ) -> BoxFuture<'static, Results<Outcome>> {
     let Some(slot) = commands.first().map(|command| command.key.slot()) else { return Box::pin(ready(Vec::new())) };
     let (call, count) = (if is_migrating { remote::MIGRATING_WRITE } else { remote::WRITE }, commands.len());
-    Box::pin(client.call_by(call, (region, slot), commands, deadline).map(move |written| match written {
-        Ok(outcomes) if outcomes.len() == count => outcomes.into_iter().map(|outcome| outcome.0).collect(),
+    let (written, client) = (client.call_to_write(call, (region, slot), commands, deadline), client.clone());
+    Box::pin(written.map(move |written| match written {
+        Ok(Responded { response, is_repeat }) if response.len() == count => {
+            // Callers take these two errors to mean that nothing of the batch was written.
+            let may_be_applied = is_repeat || response.iter().any(|outcome| outcome.0.is_ok());
+            let outcomes = response.into_iter().map(|outcome| match outcome.0 {
+                Err(Unavailable::DiskFull | Unavailable::Overloaded { .. }) if may_be_applied => {
+                    Err(client.away(region))
+                }
+                outcome => outcome,
+            });
+            outcomes.collect()
+        }
         Ok(_) => vec![Err(Unavailable::Loading); count],
         Err(error) => vec![Err(error); count],
     }))

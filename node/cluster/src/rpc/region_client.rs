@@ -3,7 +3,7 @@
 use super::{Call, Deadline, Peers, RpcError, directory::RegionDirectory, encoding::Encoding, remote, time_to_write};
 use crate::backend::{Unavailable, region_name};
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, TryFutureExt};
 use sojourn_consensus::peers::CallError;
 use sojourn_core::{
     RegionId, Slot,
@@ -21,6 +21,12 @@ const ROUND_PAUSE: Duration = Duration::from_millis(50);
 
 /// The response of another region, once it comes.
 pub type Asked<T> = BoxFuture<'static, Result<T, Unavailable>>;
+
+/// A response, and whether an earlier copy of its request has got none. That one may have been carried out.
+pub(crate) struct Responded<T> {
+    pub response: T,
+    pub is_repeat: bool,
+}
 
 /// The client for other regions.
 #[derive(Clone)]
@@ -45,7 +51,7 @@ impl RegionClient {
         let client = self.clone();
         Box::pin(async move {
             let (version, body) = client.encode::<Q>(&request)?;
-            client.ask((region, Slot::default()), (call, version, &body), client.new_deadline()).await
+            Ok(client.ask((region, Slot::default()), (call, version, &body), client.new_deadline()).await?.response)
         })
     }
 
@@ -67,6 +73,17 @@ impl RegionClient {
         request: Q::Value,
         deadline: Deadline,
     ) -> impl Future<Output = Result<A::Value, Unavailable>> + Send + use<Q, A> {
+        self.call_to_write(call, at, request, deadline).map_ok(|responded| responded.response)
+    }
+
+    /// The same for a caller that has to know whether the request may have been carried out before its response.
+    pub(crate) fn call_to_write<Q: Encoding, A: Encoding>(
+        &self,
+        call: Call<Q, A>,
+        at: (RegionId, Slot),
+        request: Q::Value,
+        deadline: Deadline,
+    ) -> impl Future<Output = Result<Responded<A::Value>, Unavailable>> + Send + use<Q, A> {
         let client = self.clone();
         async move {
             let (version, body) = client.encode::<Q>(&request)?;
@@ -112,7 +129,7 @@ impl RegionClient {
         (region, slot): (RegionId, Slot),
         (call, version, body): (Call<Q, A>, u8, &[u8]),
         deadline: Deadline,
-    ) -> Result<A::Value, Unavailable> {
+    ) -> Result<Responded<A::Value>, Unavailable> {
         let (began, health) = (Instant::now(), &self.directory.health);
         let (mut has_answered, mut is_first) = (false, true);
         'rounds: loop {
@@ -134,7 +151,7 @@ impl RegionClient {
                 // A node of an earlier build refuses what it does not know, which is an answer, too.
                 has_answered |= matches!(answer, Err(RpcError::Decode(_) | RpcError::Call(CallError::Refused(_))));
                 match answer {
-                    Ok(value) => return Ok(value),
+                    Ok(response) => return Ok(Responded { response, is_repeat: is_retry }),
                     Err(RpcError::Decode(error)) => {
                         tracing::warn!(region = region.0, %error, "invalid response from a node of another region");
                     }
@@ -152,7 +169,7 @@ impl RegionClient {
         Err(self.away(region))
     }
 
-    fn away(&self, region: RegionId) -> Unavailable {
+    pub(crate) fn away(&self, region: RegionId) -> Unavailable {
         let name = region_name(region, self.directory.control_state().as_deref());
         Unavailable::HomeAway { region: region.0, name, retry_after_ms: RETRY_AFTER_MS }
     }
