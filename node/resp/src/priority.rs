@@ -46,13 +46,18 @@ fn of_command(server: &Server, namespace: NamespaceId, spec: &Spec, args: Args<'
         Presence::Absent if is_named_lock(key.id()) || takes_lock(spec, args) => Priority::Existing,
         Presence::Absent => Priority::New,
         _ if sets_ttl(spec) && expires_now(server, spec, args) => Priority::Logout,
-        _ if spec.has(flag::READONLY) || spec.name == "getex" => Priority::Read,
+        _ if reads(spec) => Priority::Read,
         Presence::Unknown | Presence::Present { .. } => match script_class(server, namespace, spec, args) {
             Some(Class::Release) => Priority::Logout,
             Some(Class::Read) => Priority::Read,
             _ => Priority::Existing,
         },
     })
+}
+
+/// Whether frameworks load a session with this command.
+pub fn reads(spec: &Spec) -> bool {
+    spec.has(flag::READONLY) || spec.name == "getex"
 }
 
 fn sets_ttl(spec: &Spec) -> bool {

@@ -125,9 +125,11 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
     }
 
     /// For how long a request waits at least, instead of being refused. A client that goes on sending has to be refused sooner, or its
-    /// backlog would outlast the overload.
+    /// backlog would outlast the overload. A read of a new key waits too: the key may be a login that this replica still lacks.
     fn patience_of(&self, priority: Priority, bytes: usize) -> Duration {
-        if priority == Priority::Read && !self.has_pipeline(bytes) { READ_DEADLINE } else { Duration::ZERO }
+        let reads = || call::find(self.parser.args(&self.input)).is_ok_and(priority::reads);
+        let is_read = priority == Priority::Read || priority == Priority::New && reads();
+        if is_read && !self.has_pipeline(bytes) { READ_DEADLINE } else { Duration::ZERO }
     }
 
     /// Estimates how many requests have arrived.

@@ -32,6 +32,15 @@ async fn overload_refuses_new_sessions_and_neither_users_nor_imports() {
     };
     within(TIMEOUT, "doctor names the cause of refusals", is_reported).await;
 
+    // A node cannot tell a missing session from a login that has not reached its replica.
+    let read_missing = async |number| {
+        let (mut visitor, began) = (connect().await, Instant::now());
+        (visitor.ask(&format!("GET sess:missing{number}")).await, began.elapsed())
+    };
+    for (reply, waited) in futures::future::join_all((0..200).map(read_missing)).await {
+        assert!(reply == "$-1" || waited >= READ_DEADLINE, "after {waited:?}: {reply}");
+    }
+
     // The save is behind more than one turn of work, so the logout overtakes it.
     import.send_raw(&[slow_requests(200), request(&[b"SET", b"sess:ada", b"cart", b"EX", b"3600"])].concat()).await;
     sleep(Duration::from_secs(1)).await;
