@@ -135,13 +135,16 @@ impl<W> Rounds<W> {
         let share = (i64::from(self.quantum * self.threads) / waiting.max(1) as i64).max(1);
         let (mut next, least) = (NextRound::None, QUANTUM_MIN * self.threads);
         for Tenant { credit, ramp, queue, windows, .. } in self.tenants.values_mut() {
-            let is_held = windows.values().any(|window| window.is_full(divisor, least, now));
+            let room = windows.values().filter_map(|window| window.room(divisor, least, now)).min();
+            let is_held = room.is_some_and(|room| room < 0);
             if is_held {
                 (*credit, *ramp) = ((*credit).min(0), 0);
                 queue.pop_urgent().into_iter().for_each(&mut admit);
             } else {
                 *ramp = (*ramp + i64::from(least)).min(share);
-                *credit = (*credit + *ramp).min(*ramp);
+                // A window that is refilled bit by bit gets small log entries, which lower the rate, and so its size.
+                let allowed = room.unwrap_or(0).clamp(*ramp, share);
+                *credit = (*credit + allowed).min(allowed);
             }
             while *credit > 0
                 && let Some((cost, waiter)) = queue.pop()

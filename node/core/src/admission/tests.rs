@@ -143,3 +143,21 @@ fn locks_are_told_from_new_sessions() {
     assert!(is_lock(b"PHPREDIS_SESSION:a_LOCK", 20, None) && is_lock(b"session:a", 16, Some(10_000)));
     assert!(!is_lock(b"django", 5, Some(300_000)) && !is_lock(b"sess:reserved", 0, Some(60_000)));
 }
+
+#[test]
+fn a_window_is_refilled_by_a_whole_log_entry() {
+    let mut node = Node::new(1);
+    add(&mut node, 20_000, SHOP, New, 1);
+    run(&mut node, 40, 1, 0);
+    // Entries of 500 writes every 50 ms, of which the window holds two.
+    for now_ms in (0..3_000).step_by(50) {
+        node.occupy(SHOP, LOG, 500, ms(now_ms));
+        node.release(SHOP, LOG, 500, Some(ms(now_ms + 50)));
+    }
+    node.occupy(SHOP, LOG, 1_000, ms(3_000));
+    add(&mut node, 2_000, SHOP, New, 1);
+    assert!(run(&mut node, 1, 1, 3_000).is_empty());
+    node.release(SHOP, LOG, 500, Some(ms(3_050)));
+    let refilled = run(&mut node, 1, 1, 3_050).len();
+    assert!((400..=500).contains(&refilled), "{refilled}");
+}

@@ -57,10 +57,11 @@ impl Window {
         self.occupied > 0
     }
 
-    /// Whether it is full at `1 / divisor` of its size. It holds at least `cost_min`.
-    pub fn is_full(&self, divisor: u32, cost_min: u32, now: Duration) -> bool {
+    /// What still fits into `1 / divisor` of its size, which is at least `cost_min`. Negative if it is full. `None` if it says
+    /// nothing, because the resource is stalled or no longer used.
+    pub fn room(&self, divisor: u32, cost_min: u32, now: Duration) -> Option<i64> {
         let size = self.served * (DELAY / divisor).div_duration_f64(AVERAGED_OVER);
-        self.occupied as f64 > size.max(cost_min.into())
-            && now < self.served_at.max(self.occupied_since) + STALLED_AFTER + 2 * self.pause
+        let is_active = now < self.served_at.max(self.occupied_since) + STALLED_AFTER + 2 * self.pause;
+        is_active.then(|| size.max(cost_min.into()) as i64 - self.occupied as i64)
     }
 }
