@@ -199,7 +199,7 @@ impl Proposals {
         if let Some(term) = term {
             machine.touches.lead(term, self.last_stamp);
         }
-        let keys = batches.iter().flat_map(WriteBatch::keys).cloned().collect();
+        let keys = batches.iter().flat_map(WriteBatch::keys);
         let (ahead, ticket) = machine.touches.begin_write(self.last_stamp, &machine.state, keys);
         let ahead_count = ahead.len();
         let ahead = WriteBatch::new(&ahead);

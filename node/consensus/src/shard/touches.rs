@@ -56,8 +56,9 @@ struct TouchState {
     homes: BTreeMap<RegionId, Stamp>,
     /// The namespaces with touches, each with its [intervals](Touches::policy) when they were last checked.
     policies: BTreeMap<NamespaceId, [u64; 2]>,
-    /// The sessions that entries in flight write to, by ticket number.
-    under_way: Vec<(u64, Arc<[Key]>)>,
+    /// The sorted [positions](Key::position) that entries in flight write to, by ticket number. If two keys share one, a touch is
+    /// logged that need not be.
+    under_way: Vec<(u64, Vec<u64>)>,
     last_ticket: u64,
     /// Where [`Touches::tend`] continues after a change of policy, and whether this pass has found anything.
     scan: Option<(u64, bool)>,
@@ -131,20 +132,27 @@ impl Touches {
 
     /// The commands to log before writes to `keys` that are proposed now. The ticket has to be passed to
     /// [`Touches::finish_write`] once the result of the entry is known.
-    pub fn begin_write(&self, now: Stamp, state: &RwLock<State>, keys: Arc<[Key]>) -> (Vec<Command>, Ticket) {
+    pub fn begin_write<'k>(
+        &self,
+        now: Stamp,
+        state: &RwLock<State>,
+        keys: impl Iterator<Item = &'k Key> + Clone,
+    ) -> (Vec<Command>, Ticket) {
+        let mut positions = Vec::from_iter(keys.clone().map(Key::position));
+        positions.sort_unstable();
         let (mut held, state, mut ahead) = (self.held.write(), state.read(), BTreeMap::new());
-        for (key, record) in keys.iter().filter_map(|key| Some((key, state.record(key)?))) {
+        for (key, (record, touched)) in keys.filter_map(|key| Some((key, state.times_of(key)?))) {
             let gets_grace = !state.plants.has(Bug::WritesEndGrace) || record.idle_deadline <= now;
             // After the write, this leader counts as knowing the session's deadline. So that has to be logged now. A touch may be
             // from an earlier term of this node, and other leaders may have confirmed later ones.
             let inherited = held.latest_confirmed(key, &record, &self.intervals).filter(|_| gets_grace);
-            if let Some(deadline) = state.touched(key, &record).max(inherited) {
+            if let Some(deadline) = touched.max(inherited) {
                 ahead.insert(key.clone(), Op::Extend { version: record.version, deadline });
             }
         }
         held.last_ticket += 1;
         let number = held.last_ticket;
-        held.under_way.push((number, keys));
+        held.under_way.push((number, positions));
         (ahead.into_iter().map(|(key, extend)| Command::internal(key, extend)).collect(), Ticket(number))
     }
 
@@ -220,7 +228,7 @@ impl TouchState {
     }
 
     fn is_under_way(&self, key: &Key) -> bool {
-        self.under_way.iter().any(|(_, keys)| keys.contains(key))
+        self.under_way.iter().any(|(_, positions)| positions.binary_search(&key.position()).is_ok())
     }
 }
 

@@ -301,6 +301,7 @@ impl State {
         self.collect_tombstones(stamp);
         self.answers.sweep(self.edition < Edition::Format4 || self.plants.has(Bug::AnswersShareRoom));
         let Command { request, key, rules, touched, based_on, op } = command;
+        self.records.focus(&key);
         let recalled = self.answers.recall(request);
         if matches!(recalled, Recall::Known(_)) && self.answers.footprint(request).is_some() {
             // The result has travelled with the session. Only its primary knows which leases and regions a reply must wait for.

@@ -2,6 +2,7 @@
 //!
 //! Most records are small, and then the structures around them would take more memory than their contents. So those are
 //! [packed](packing) with their keys, and each look at one makes a copy. The others are shared with their readers.
+//! A write looks at its record several times, so the copy of one record is kept.
 
 mod packing;
 mod sums;
@@ -16,7 +17,7 @@ use crate::{
     residency::Residency,
     session::{Life, Record},
 };
-use packing::PackedRecord;
+use packing::{NO_BODY, PackedRecord};
 use std::{
     borrow::Cow,
     collections::{BTreeMap, btree_map::Entry},
@@ -32,6 +33,8 @@ pub(super) struct Records {
     packed: BTreeMap<u64, (PackedRecord, LastUse)>,
     /// Those that are too large, or whose position was taken.
     shared: BTreeMap<Key, (Arc<Record>, LastUse)>,
+    /// The record that is packed at this position, unpacked.
+    focused: Option<(u64, Arc<Record>)>,
     /// Filled by readers.
     sums: Mutex<Sums>,
 }
@@ -67,7 +70,10 @@ impl Records {
 
     pub fn get_with_use(&self, key: &Key) -> Option<(Arc<Record>, &LastUse)> {
         match self.find_packed(key) {
-            Some((packed, last_use)) => Some((packed.unpack(), last_use)),
+            Some((packed, last_use)) => {
+                let focused = self.focused.as_ref().filter(|(position, _)| *position == key.position());
+                Some((focused.map_or_else(|| packed.unpack(), |(_, record)| record.clone()), last_use))
+            }
             None => self.shared.get(key).map(|(record, last_use)| (record.clone(), last_use)),
         }
     }
@@ -77,6 +83,24 @@ impl Records {
         match self.find_packed(key) {
             Some((packed, last_use)) => Some((Cow::Owned(packed.to_record()), last_use)),
             None => self.shared.get(key).map(|(record, last_use)| (Cow::Borrowed(&**record), last_use)),
+        }
+    }
+
+    /// Unpacks the record under `key` for all looks until another one is written.
+    pub fn focus(&mut self, key: &Key) {
+        if self.focused.as_ref().is_none_or(|(position, _)| *position != key.position()) {
+            self.focused = self.find_packed(key).map(|(packed, _)| (key.position(), packed.unpack()));
+        }
+    }
+
+    /// See [`State::times_of`](super::State::times_of).
+    pub fn times(&self, key: &Key) -> Option<(Record, &LastUse)> {
+        match self.find_packed(key) {
+            Some((packed, last_use)) => Some((packed.times(), last_use)),
+            None => self
+                .shared
+                .get(key)
+                .map(|(record, last_use)| (Record { owner: None, ..record.with_body(NO_BODY) }, last_use)),
         }
     }
 
@@ -139,22 +163,32 @@ impl Records {
     }
 
     fn store(&mut self, key: &Key, record: &Arc<Record>, last_use: LastUse) -> Option<(Arc<Record>, LastUse)> {
-        let unpack = |(packed, last_use): (PackedRecord, LastUse)| Some((packed.unpack(), last_use));
-        let before = match (self.packed.entry(key.position()), PackedRecord::new(key, record)) {
-            (Entry::Vacant(place), Some(packed)) => {
-                place.insert((packed, last_use));
-                return self.shared.remove(key);
+        let focused = self.focused.take().filter(|(position, _)| *position == key.position());
+        let before = match self.packed.entry(key.position()) {
+            Entry::Vacant(place) => {
+                if let Some(packed) = PackedRecord::new(key, record) {
+                    place.insert((packed, last_use));
+                    self.focused = Some((key.position(), record.clone()));
+                    return self.shared.remove(key);
+                }
+                None
             }
-            (Entry::Occupied(mut place), packed) if place.get().0.name() == key.name() => match packed {
-                Some(packed) => return unpack(place.insert((packed, last_use))),
-                None => unpack(place.remove()),
-            },
-            _ => None,
+            Entry::Occupied(mut place) if place.get().0.name() == key.name() => {
+                let (packed, earlier_use) = place.get_mut();
+                let before = focused.map_or_else(|| packed.unpack(), |(_, before)| before);
+                if packed.replace(key, record) {
+                    self.focused = Some((key.position(), record.clone()));
+                    return Some((before, std::mem::replace(earlier_use, last_use)));
+                }
+                Some((before, place.remove().1))
+            }
+            Entry::Occupied(_) => None,
         };
         self.shared.insert(key.clone(), (record.clone(), last_use)).or(before)
     }
 
     pub fn remove(&mut self, key: &Key) -> Option<Arc<Record>> {
+        self.focused = None;
         let removed = match self.packed.entry(key.position()) {
             Entry::Occupied(place) if place.get().0.name() == key.name() => Some(place.remove().0.unpack()),
             _ => self.shared.remove(key).map(|(record, _)| record),
@@ -228,6 +262,6 @@ impl FromIterator<(Key, Record)> for Records {
                 None => shared.push((key, (Arc::new(record), LastUse::default()))),
             }
         }
-        Self { packed: packed.into_iter().collect(), shared: shared.into_iter().collect(), sums: Mutex::default() }
+        Self { packed: packed.into_iter().collect(), shared: shared.into_iter().collect(), ..Self::default() }
     }
 }

@@ -19,6 +19,13 @@ impl State {
         self.records.last_use(key)?.touched(record)
     }
 
+    /// The record under `key` without its owner and fields, and its unlogged deadline. This copies no packed record.
+    pub fn times_of(&self, key: &Key) -> Option<(Record, Option<Stamp>)> {
+        let (record, last_use) = self.records.times(key)?;
+        let touched = last_use.touched(&record);
+        Some((record, touched))
+    }
+
     /// Keeps such a deadline until it is logged, or the session gets another version. Returns false if it is too far ahead.
     pub fn note_touch(&self, key: &Key, record: &Record, deadline: Stamp) -> bool {
         self.records.last_use(key).is_some_and(|last_use| last_use.touch(record, deadline))

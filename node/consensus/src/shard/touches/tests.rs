@@ -54,7 +54,7 @@ impl Led {
     /// Proposes and applies a write like the proposer. Returns how many commands were logged before it, and its
     /// outcome.
     fn write(&self, stamp: Stamp, command: &Command) -> (usize, Outcome) {
-        let (ahead, ticket) = self.touches.begin_write(stamp, &self.state, [command.key.clone()].into());
+        let (ahead, ticket) = self.touches.begin_write(stamp, &self.state, [&command.key].into_iter());
         ahead.iter().for_each(|command| drop(self.apply(stamp, command)));
         let outcome = self.apply(stamp, command);
         self.touches.finish_write(ticket);
@@ -113,7 +113,9 @@ fn writes_begin_with_what_was_touched() {
 #[test]
 fn a_session_that_a_write_is_on_its_way_to_is_touched_behind_it() {
     let led = Led::new();
-    let (_, ticket) = led.touches.begin_write(T + 1, &led.state, [key()].into());
+    let others = (0..100_u8).map(|id| Key::new(key().namespace(), &[id]).expect("a key"));
+    let keys = Vec::from_iter([key()].into_iter().chain(others));
+    let (_, ticket) = led.touches.begin_write(T + 1, &led.state, keys.iter());
     assert_eq!(led.touch(T + 2), None);
     led.touches.finish_write(ticket);
     assert!(led.touch(T + 3).is_some());

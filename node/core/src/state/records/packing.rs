@@ -22,54 +22,25 @@ const OWNED: u8 = 1 << 4;
 const COLD: u8 = 1 << 5;
 const PAIRS: u8 = 1 << 6;
 
+pub(super) const NO_BODY: Body = Body::Cold { bytes: 0, field_count: 0 };
+
 pub(super) struct PackedRecord(Box<[u8]>);
 
 impl PackedRecord {
     /// `None` if the record is too large, or frozen for a move.
     pub fn new(key: &Key, record: &Record) -> Option<Self> {
-        let Record {
-            incarnation,
-            version,
-            home,
-            kind,
-            ref life,
-            written,
-            idle_timeout_ms,
-            idle_deadline,
-            absolute_deadline,
-            ref owner,
-            ref body,
-        } = *record;
-        let (mut flags, contents) = match record.fields().map(Fields::flat) {
-            None => (COLD, &[][..]),
-            Some(flat) => match flat? {
-                FlatFields::Value(bytes) => (0, bytes),
-                FlatFields::Pairs(bytes) => (PAIRS, bytes),
-            },
-        };
-        if contents.len() > PACKED_BYTES_MAX || record.is_frozen() {
-            return None;
+        Packer::new().record(key, record).map(|bytes| Self(bytes.into()))
+    }
+
+    /// Becomes `record`, in the same memory if that has its size, as most new versions do. Returns false, and stays as it is, if
+    /// `record` cannot be packed.
+    pub fn replace(&mut self, key: &Key, record: &Record) -> bool {
+        match Packer::new().record(key, record) {
+            Some(bytes) if bytes.len() == self.0.len() => self.0.copy_from_slice(bytes),
+            Some(bytes) => self.0 = bytes.into(),
+            None => return false,
         }
-        flags |= KINDS.iter().position(|known| *known == kind)? as u8;
-        flags |= if *life == Life::Live { 0 } else { DEAD } | if owner.is_some() { OWNED } else { 0 };
-        let mut out = Packer { buffer: [0; PACKED_BYTES_MAX], length: 0 };
-        out.sized(key.name())?;
-        out.numbers([flags.into(), written, written.wrapping_sub(incarnation.stamp), incarnation.region.0.into()])?;
-        out.numbers([version.epoch.into(), version.home_epoch.into(), version.sequence, home.0.into()])?;
-        out.numbers([idle_timeout_ms, idle_deadline.wrapping_sub(written), absolute_deadline.wrapping_sub(written)])?;
-        if let Life::Dead { at, collect_at, expired } = life.get() {
-            out.numbers([written.wrapping_sub(at), collect_at.wrapping_sub(written), expired.into()])?;
-        }
-        if let Some(Owner { user, revocation_epoch, labels }) = owner.as_deref() {
-            out.sized(user)?;
-            out.numbers([*revocation_epoch, labels.len() as u64])?;
-            labels.iter().flat_map(|(name, value)| [name, value]).try_for_each(|text| out.sized(text))?;
-        }
-        if let Body::Cold { bytes, field_count } = *body {
-            out.numbers([bytes, field_count])?;
-        }
-        out.bytes(contents)?;
-        Some(Self(out.buffer[..out.length].into()))
+        true
     }
 
     /// See [`Key::name`].
@@ -100,27 +71,26 @@ impl PackedRecord {
     }
 
     pub fn to_record(&self) -> Record {
+        #[cfg(test)]
+        super::tests::UNPACKED.set(super::tests::UNPACKED.get() + 1);
         let mut rest = Unpacker(&self.0);
-        let Header { flags, written, incarnation, version, home } = rest.header();
+        let (flags, times) = rest.times();
         let has = |flag: u8| flags & flag != 0;
         // In the order in which they were packed.
         Record {
-            kind: KINDS[usize::from(flags & KIND_MASK)],
-            written,
-            incarnation,
-            version,
-            home,
-            idle_timeout_ms: rest.number(),
-            idle_deadline: written.wrapping_add(rest.number()),
-            absolute_deadline: written.wrapping_add(rest.number()),
-            life: if has(DEAD) { rest.end(written) } else { Life::Live }.into(),
             owner: has(OWNED).then(|| rest.owner()),
             body: match (has(COLD), has(PAIRS)) {
                 (true, _) => Body::Cold { bytes: rest.number(), field_count: rest.number() },
                 (false, true) => Body::Hot(FlatFields::Pairs(rest.0).to_fields()),
                 (false, false) => Body::Hot(FlatFields::Value(rest.0).to_fields()),
             },
+            ..times
         }
+    }
+
+    /// The record without its owner and fields, which takes no allocation.
+    pub fn times(&self) -> Record {
+        Unpacker(&self.0).times().1
     }
 }
 
@@ -138,6 +108,55 @@ struct Packer {
 }
 
 impl Packer {
+    fn new() -> Self {
+        Self { buffer: [0; PACKED_BYTES_MAX], length: 0 }
+    }
+
+    fn record(&mut self, key: &Key, record: &Record) -> Option<&[u8]> {
+        let Record {
+            incarnation,
+            version,
+            home,
+            kind,
+            ref life,
+            written,
+            idle_timeout_ms,
+            idle_deadline,
+            absolute_deadline,
+            ref owner,
+            ref body,
+        } = *record;
+        let (mut flags, contents) = match record.fields().map(Fields::flat) {
+            None => (COLD, &[][..]),
+            Some(flat) => match flat? {
+                FlatFields::Value(bytes) => (0, bytes),
+                FlatFields::Pairs(bytes) => (PAIRS, bytes),
+            },
+        };
+        if contents.len() > PACKED_BYTES_MAX || record.is_frozen() {
+            return None;
+        }
+        flags |= KINDS.iter().position(|known| *known == kind)? as u8;
+        flags |= if *life == Life::Live { 0 } else { DEAD } | if owner.is_some() { OWNED } else { 0 };
+        self.sized(key.name())?;
+        self.numbers([flags.into(), written, written.wrapping_sub(incarnation.stamp), incarnation.region.0.into()])?;
+        self.numbers([version.epoch.into(), version.home_epoch.into(), version.sequence, home.0.into()])?;
+        self.numbers([idle_timeout_ms, idle_deadline.wrapping_sub(written), absolute_deadline.wrapping_sub(written)])?;
+        if let Life::Dead { at, collect_at, expired } = life.get() {
+            self.numbers([written.wrapping_sub(at), collect_at.wrapping_sub(written), expired.into()])?;
+        }
+        if let Some(Owner { user, revocation_epoch, labels }) = owner.as_deref() {
+            self.sized(user)?;
+            self.numbers([*revocation_epoch, labels.len() as u64])?;
+            labels.iter().flat_map(|(name, value)| [name, value]).try_for_each(|text| self.sized(text))?;
+        }
+        if let Body::Cold { bytes, field_count } = *body {
+            self.numbers([bytes, field_count])?;
+        }
+        self.bytes(contents)?;
+        Some(&self.buffer[..self.length])
+    }
+
     fn bytes(&mut self, bytes: &[u8]) -> Option<()> {
         self.buffer.get_mut(self.length..self.length + bytes.len())?.copy_from_slice(bytes);
         self.length += bytes.len();
@@ -203,6 +222,26 @@ impl<'a> Unpacker<'a> {
             version: Version { epoch: self.number() as u32, home_epoch: self.number() as u32, sequence: self.number() },
             home: RegionId(self.number() as u16),
         }
+    }
+
+    /// The flags, and all that precedes the owner.
+    fn times(&mut self) -> (u8, Record) {
+        let Header { flags, written, incarnation, version, home } = self.header();
+        // In the order in which they were packed.
+        let record = Record {
+            kind: KINDS[usize::from(flags & KIND_MASK)],
+            written,
+            incarnation,
+            version,
+            home,
+            idle_timeout_ms: self.number(),
+            idle_deadline: written.wrapping_add(self.number()),
+            absolute_deadline: written.wrapping_add(self.number()),
+            life: if flags & DEAD != 0 { self.end(written) } else { Life::Live }.into(),
+            owner: None,
+            body: NO_BODY,
+        };
+        (flags, record)
     }
 
     fn end(&mut self, written: u64) -> Life {

@@ -1,9 +1,15 @@
 use super::*;
 use crate::{
     Body, Command, Condition, Expiry, Fields, Incarnation, Kind, Life, NamespaceId, Op, Owner, RecordLife, RegionId,
-    State, Version, policy::Policy,
+    State, Version, command::ExpireCondition, policy::Policy,
 };
 use proptest::{collection, option, prelude::*, sample::select};
+use std::cell::Cell;
+
+thread_local! {
+    /// How many records this thread has unpacked.
+    pub static UNPACKED: Cell<usize> = const { Cell::new(0) };
+}
 
 /// Namespaces that differ by 4096 give an id the same position.
 fn keys() -> impl Strategy<Value = Key> {
@@ -43,13 +49,20 @@ fn records() -> impl Strategy<Value = Record> {
 
 proptest! {
     #[test]
-    fn records_behave_like_an_ordered_map(steps in collection::vec((keys(), option::weighted(0.8, records()), keys()), 1..40)) {
+    fn records_behave_like_an_ordered_map(steps in collection::vec((keys(), option::weighted(0.8, records()), keys(), keys()), 1..40)) {
         let (mut records, mut model) = (Records::default(), BTreeMap::new());
-        for (key, record, probe) in steps {
+        for (key, record, probe, key_after) in steps {
+            if probe.id() < key.id() {
+                records.focus(&probe);
+            }
             match record.map(Arc::new) {
                 Some(record) => prop_assert_eq!(records.insert(&key, record.clone()), model.insert(key, record)),
                 None => prop_assert_eq!(records.remove(&key), model.remove(&key)),
             }
+            prop_assert_eq!(records.get(&probe), model.get(&probe).cloned());
+            let times = model.get(&probe).map(|record| Record { owner: None, ..record.with_body(NO_BODY) });
+            prop_assert_eq!(records.times(&probe).map(|(times, _)| times), times);
+            records.focus(&key_after);
             prop_assert_eq!(records.get(&probe), model.get(&probe).cloned());
             prop_assert_eq!((records.len(), records.contains_key(&probe)), (model.len(), model.contains_key(&probe)));
             let all = || model.clone().into_iter();
@@ -74,4 +87,28 @@ fn a_typical_session_fits_the_allocators_class_of_224_bytes() {
         state.apply(stamp, Command::new(key.clone(), Policy::default().rules(false), set), &mut Vec::new());
     }
     assert!(state.records.find_packed(&key).is_some_and(|(packed, _)| packed.len() <= 224));
+}
+
+#[test]
+fn a_write_unpacks_its_record_once_and_reuses_its_memory() {
+    const STAMP: Stamp = 1_800_000_000_000;
+    let expiry = Expiry::After { ms: 86_400_000 };
+    let set = || Op::Set { value: [b'v'; 150].into(), expiry, condition: Condition::Always, get: false, owner: None };
+    let [key, other] = [b"a", b"b"].map(|id| Key::new(NamespaceId(0), id).expect("a key"));
+    let command = |key: &Key, op| Command::new(key.clone(), Policy::default().rules(false), op);
+    // A region of a cluster does more for each write than one that is alone.
+    for epoch in [crate::control::EPOCH_ALONE, 5] {
+        for op in [set(), Op::Touch, Op::SetExpiry { expiry, condition: ExpireCondition::Always }] {
+            let mut state = State::new(RegionId(0), epoch);
+            for key in [&key, &other] {
+                state.apply(STAMP, command(key, set()), &mut Vec::new());
+            }
+            let memory = |state: &State| state.records.find_packed(&key).expect("packed").0.name().as_ptr();
+            let (before, mut effects) = (memory(&state), Vec::new());
+            UNPACKED.set(0);
+            state.times_of(&key).expect("a record");
+            state.apply(STAMP + 1, command(&key, op), &mut effects);
+            assert_eq!((effects.len(), UNPACKED.get(), memory(&state)), (1, 1, before));
+        }
+    }
 }
