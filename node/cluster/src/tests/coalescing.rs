@@ -6,6 +6,7 @@ use crate::{
     pipeline::remote_requests::{ReadPurpose, RemoteRequests},
 };
 use futures::future::join_all;
+use sojourn_consensus::shard::WriteBatch;
 use sojourn_core::{Refusal, key_leases::Intent};
 
 const CLIENTS: u64 = 40;
@@ -165,4 +166,24 @@ async fn saves_that_a_pause_has_interrupted_undo_no_logout() {
     let (saved, ()) = futures::join!(join_all(saves), logouts);
     let expected = [Ok(Outcome::Refused(Refusal::Destroyed)), Ok(Outcome::Done)];
     assert!(saved.chunks(2).all(|pair| pair == expected), "{saved:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_few_writers_share_their_log_entries() {
+    const WRITERS: u64 = 4;
+    const WRITES: u64 = 100;
+    let (world, shard, leader) = start(96).await;
+    let held = world.node(leader).host.shards.get(shard).expect("a replica");
+    let applied = || held.group.machine().applied().unwrap_or(0);
+    held.proposer.write(WriteBatch::new(&[save(0)])).await.expect("logged");
+    let before = applied();
+    let writer = async |number: u64| {
+        tokio::time::sleep(Duration::from_millis(number)).await;
+        for _ in 0..WRITES {
+            held.proposer.write(WriteBatch::new(&[save(number)])).await.expect("logged");
+        }
+    };
+    join_all((0..WRITERS).map(writer)).await;
+    let entries = applied() - before;
+    assert!(entries <= WRITES + 10, "{entries} entries");
 }

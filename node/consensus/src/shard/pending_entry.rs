@@ -28,7 +28,7 @@ pub struct PendingEntry {
     /// Their size.
     pub bytes: usize,
     /// How many batches a client waits for.
-    urgent: usize,
+    pub urgent: usize,
     /// When the first of the others is due, if there are any.
     due: Option<Instant>,
 }

@@ -4,7 +4,7 @@
 //! the shard, the more writes share one disk sync. Once enough of them wait, their entry is written, sent and synced
 //! beside the one before, so that the processors have work while the disks have.
 //!
-//! Clients that are answered together send their next writes together, a moment later. If there are many, the next
+//! Clients that are answered together send their next writes together, a moment later. If there are several, the next
 //! entry waits that moment for them. Otherwise they would split into two groups that take turns, and every entry
 //! would carry half as many writes at the same price.
 //!
@@ -58,6 +58,13 @@ struct Waiter {
     /// The leases that the outcomes depend on, if any.
     claim: Option<Claim>,
     answer: oneshot::Sender<Result<Logged, WriteError>>,
+}
+
+/// What a complete entry has answered.
+struct Completed {
+    commands: usize,
+    /// The batches for which a client has waited.
+    urgent: usize,
 }
 
 /// The clients that the next entry waits for: until so many commands have arrived, or until that time.
@@ -120,11 +127,11 @@ impl Proposals {
         !held.batches.is_empty() && is_due && in_flight < entries_in_flight_max
     }
 
-    /// Decides whether the next entry should wait after one with `answered` commands is complete. It then waits for
-    /// as many commands as that entry had, plus those that have arrived already.
-    fn gather(&self, answered: usize, held: &PendingEntry) -> Option<Gathering> {
-        let writing = answered + held.commands;
-        (writing >= self.options.commands_gathered_min)
+    /// Decides whether the next entry should wait after one is complete. It then waits for as many commands as that entry had,
+    /// plus those that have arrived already. A lone client with a few commands never waits.
+    fn gather(&self, answered: Completed, held: &PendingEntry) -> Option<Gathering> {
+        let writing = answered.commands + held.commands;
+        (writing >= self.options.commands_gathered_min || answered.urgent + held.urgent > 1)
             .then(|| Gathering { commands: writing, until: Instant::now() + self.options.gather })
     }
 
@@ -175,15 +182,15 @@ impl Proposals {
         Ok(next)
     }
 
-    /// Proposes an entry. The returned future completes when its callers are answered, with the number of their
-    /// commands.
+    /// Proposes an entry. The returned future completes when its callers are answered.
     async fn propose(
         &mut self,
         batches: &[WriteBatch],
         waiters: Vec<Waiter>,
-    ) -> Option<impl Future<Output = usize> + Send + use<>> {
+    ) -> Option<impl Future<Output = Completed> + Send + use<>> {
         let count: u64 = batches.iter().map(|batch| u64::from(batch.count())).sum();
         let bytes: usize = batches.iter().map(|batch| batch.bytes().len()).sum();
+        let urgent = batches.iter().filter(|batch| batch.delay_max().is_zero()).count();
         let is_fragmented = self.is_fragmented(bytes);
         let last_bytes = if is_fragmented { self.options.entry_bytes_max } else { bytes };
         let Some(room) = self.log.reserve(&[last_bytes as u64], self.options.log_room_bytes_min) else {
@@ -247,7 +254,7 @@ impl Proposals {
                     refuse_all(waiters, error);
                 }
             }
-            usize::try_from(count).unwrap_or(usize::MAX)
+            Completed { commands: usize::try_from(count).unwrap_or(usize::MAX), urgent }
         })
     }
 }

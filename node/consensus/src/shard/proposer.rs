@@ -44,7 +44,7 @@ pub struct ProposerOptions {
     /// How long the next entry waits for clients that were just answered, if enough clients write at the same time.
     /// Timers have a resolution of one millisecond, so this is rounded up.
     pub gather: Duration,
-    /// From this many concurrent commands on, the next entry waits like that.
+    /// From this many concurrent commands on, the next entry waits like that even if they came in one batch.
     pub commands_gathered_min: usize,
     /// The most commands in one entry, unless a single batch has more.
     pub commands_per_entry_max: usize,
