@@ -90,6 +90,7 @@ ask!(move_session, MoveSessionRequest => MoveSessionResponse);
 ask!(revoke, RevokeRequest => RevokeResponse);
 ask!(list_user_sessions, ListUserSessionsRequest => ListUserSessionsResponse);
 ask!(end_user_sessions, EndUserSessionsRequest => EndUserSessionsResponse);
+ask!(get_end_cause, GetEndCauseRequest => GetEndCauseResponse);
 ask!(count, CountRequest => CountResponse);
 ask!(clear, ClearRequest => ClearResponse);
 ask!(topology, TopologyRequest => TopologyResponse);

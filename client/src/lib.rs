@@ -71,6 +71,6 @@ pub use session::{Created, Expiry, Login, Owner, Revoked, RevokedEverywhere, Ses
 #[cfg(any(feature = "actix-session", feature = "tower-sessions"))]
 pub use stores::SojournStore;
 pub use token::{BadToken, Token};
-pub use user_sessions::UserSession;
+pub use user_sessions::{EndCause, UserSession};
 pub use watch::{Change, ChangeKind, Changes, Event};
 pub use write::{NewSession, Patch, Put};

@@ -21,6 +21,24 @@ pub struct UserSession {
     pub labels: BTreeMap<Bytes, Bytes>,
 }
 
+/// Why a session has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum EndCause {
+    /// Its idle or its absolute deadline has passed.
+    Expired,
+    /// It got another id.
+    Renamed,
+    /// Its user was revoked.
+    Revoked,
+    /// A call for some of its user's sessions has ended it, usually from another device.
+    Logout,
+    /// Its user had more sessions than the namespace allows.
+    Limit,
+    /// Any other deletion.
+    Deleted,
+}
+
 impl Client {
     /// Lists a user's sessions in all regions and residency areas, newest first.
     ///
@@ -51,6 +69,37 @@ impl Client {
     /// As [`Client::user_sessions`]. Some sessions may already have been deleted.
     pub async fn end_other_sessions(&self, user: impl AsRef<[u8]>, current: &SessionId) -> Result<u64, Error> {
         self.end_selected(user.as_ref(), Selection::ExceptId(current.to_wire())).await
+    }
+
+    /// Deletes the sessions of a user that have this label, such as the `sid` of an OpenID Connect back-channel logout. Returns how
+    /// many the last attempt deleted.
+    ///
+    /// # Errors
+    /// As [`Client::end_other_sessions`]. Servers before 0.7.0 refuse it.
+    pub async fn end_sessions_with_label(
+        &self,
+        user: impl AsRef<[u8]>,
+        name: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+    ) -> Result<u64, Error> {
+        let (name, value) = (Bytes::copy_from_slice(name.as_ref()), Bytes::copy_from_slice(value.as_ref()));
+        self.end_selected(user.as_ref(), Selection::Label(v1::Label { name, value })).await
+    }
+
+    /// Why a session has ended. `None` if it is live, or the region no longer has its tombstone.
+    ///
+    /// # Errors
+    /// No node answers, or the server is older than 0.7.0.
+    pub async fn end_cause(&self, id: &SessionId) -> Result<Option<EndCause>, Error> {
+        Ok(match self.call_everywhere(v1::GetEndCauseRequest { id: id.to_wire() }).await?.cause() {
+            v1::EndCause::Unspecified => None,
+            v1::EndCause::Expired => Some(EndCause::Expired),
+            v1::EndCause::Renamed => Some(EndCause::Renamed),
+            v1::EndCause::Revoked => Some(EndCause::Revoked),
+            v1::EndCause::Logout => Some(EndCause::Logout),
+            v1::EndCause::Limit => Some(EndCause::Limit),
+            v1::EndCause::Deleted => Some(EndCause::Deleted),
+        })
     }
 
     async fn end_selected(&self, user: &[u8], selection: Selection) -> Result<u64, Error> {

@@ -268,7 +268,7 @@ impl Taste {
     fn owner(&mut self) -> Option<Box<Owner>> {
         let user = format!("user {}", self.rng.random_range(0..3)).into_bytes().into();
         let revocation_epoch = self.rng.random_range(0..6);
-        self.rng.random::<bool>().then(|| Box::new(Owner { user, revocation_epoch, labels: BTreeMap::new() }))
+        self.rng.random::<bool>().then(|| Box::new(Owner { user, revocation_epoch, ..Owner::default() }))
     }
 
     fn mixed(&mut self, cell: &Cell, key: &Key) -> Op {

@@ -7,7 +7,7 @@ import { SojournError } from "./errors.js";
 import { promptResolver } from "./merge.js";
 import { type Callback, Operations } from "./operations.js";
 import { type Settings, settingsOf, type SojournStoreOptions } from "./options.js";
-import { type Device, Users } from "./users.js";
+import { type Device, type EndReason, Users } from "./users.js";
 import { isBlankSuccessor, Writer } from "./writer.js";
 
 type Request = Parameters<Store["regenerate"]>[0];
@@ -135,6 +135,19 @@ export class SojournStore extends Store {
   /** Ends a user's sessions in all regions, except `current`. Returns how many the last attempt has deleted. */
   logOutOthers(user: string | number, current: object | string, callback?: Callback<number>): Promise<number> {
     return this.#operations.run(callback, () => this.#users.logOut(user, "EXCEPT", this.#key(idOf(current))));
+  }
+
+  /** Ends a user's sessions that have this label, such as the `sid` of an OpenID Connect back-channel logout. Returns how many. */
+  logOutByLabel(user: string | number, name: string, value: string, callback?: Callback<number>): Promise<number> {
+    return this.#operations.run(callback, async () => {
+      if (String(name).includes("=")) throw new TypeError('the name of the label must not contain "="');
+      return this.#users.logOut(user, "LABEL", `${name}=${value}`);
+    });
+  }
+
+  /** Why the session with this id has ended, for a message on the login page. */
+  endReason(id: string, callback?: Callback<EndReason>): Promise<EndReason> {
+    return this.#operations.run(callback, () => this.#users.endReason(this.#key(id)));
   }
 
   /** Ends a user's sessions in all regions. Returns how many the last attempt has deleted. */

@@ -18,6 +18,11 @@ export interface Device {
   labels: Record<string, string>;
 }
 
+const END_REASONS = ["expired", "renamed", "revoked", "logout", "limit", "deleted"] as const;
+
+/** Why a session has ended. `unknown` if it is live, its tombstone is gone, or the server is older than 0.7.0. */
+export type EndReason = (typeof END_REASONS)[number] | "unknown";
+
 /** An entry in the reply of `SOJOURN.SESSIONS`. */
 interface Entry {
   handle: string;
@@ -50,8 +55,18 @@ export class Users {
     return this.#ask("SOJOURN.REVOKE", user);
   }
 
-  logOut(user: string | number, selection: "HANDLE" | "EXCEPT", name: string): Promise<number> {
+  logOut(user: string | number, selection: "HANDLE" | "EXCEPT" | "LABEL", name: string): Promise<number> {
     return this.#ask("SOJOURN.LOGOUT", user, selection, name);
+  }
+
+  async endReason(key: string): Promise<EndReason> {
+    try {
+      const reply = await this.cluster.send<string | null>(["SOJOURN.ENDED", key], this.cluster.deadline());
+      return END_REASONS.find((reason) => reason === reply) ?? "unknown";
+    } catch (error) {
+      if (isUnsupported(error)) return "unknown";
+      throw error;
+    }
   }
 
   async devices(user: string | number, currentKey: string): Promise<Device[]> {

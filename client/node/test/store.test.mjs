@@ -165,6 +165,13 @@ test("concurrent saves merge, also with those that the server merges for connect
   assert.deepEqual(Object.values(await read(stores[0], id)), [...sessions.keys()]);
 });
 
+test("sessions are ended by label, and tell why", async (t) => {
+  const store = openStore(t, users, { userPath: "user" });
+  await store.set("labelled", { cookie: {}, user: "oidc" });
+  assert.deepEqual([await store.logOutByLabel("oidc", "name", "another"), await store.endReason("labelled")], [0, "unknown"]);
+  assert.deepEqual([await store.logOutByLabel("oidc", "name", "oidc"), await store.endReason("labelled")], [1, "logout"]);
+});
+
 for (const framework of Object.keys(FRAMEWORKS)) {
   test(`${framework}: devices are listed and ended, and a request logs in again after revoking its user`, async (t) => {
     const [store, user] = [openStore(t, users, { userPath: "user" }), framework];

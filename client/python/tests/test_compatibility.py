@@ -84,7 +84,7 @@ def test_the_session_limit_ends_the_oldest_login(node, configure, user, tells_en
     configure(SOJOURN_NODES=node.urls(db=node.namespace("--max-sessions-per-user 1")))
     oldest, newest = Browser().log_in(user), Browser().log_in(user)
     until("the limit", lambda: not SessionStore().exists(oldest.session_id))
-    assert (newest.user, SessionStore(oldest.session_id).end_reason) == (user.username, "deleted" if tells_end_reasons else "unknown")
+    assert (newest.user, SessionStore(oldest.session_id).end_reason) == (user.username, "limit" if tells_end_reasons else "unknown")
 
 
 def test_settings_replace_those_of_a_cache_that_was_removed(node, configure, user):

@@ -12,7 +12,7 @@ from django.test import AsyncClient
 from django_site import HAS_ASYNC_SESSIONS, Browser
 from nodes import PATIENCE_S, until
 
-from sojourn_session.django import SessionStore, list_devices, revoke
+from sojourn_session.django import SessionStore, list_devices, log_out_by_label, revoke
 
 
 @pytest.fixture(autouse=True)
@@ -212,6 +212,14 @@ def test_revoking_and_logging_in_again_keeps_this_device(user):
     assert (browser.user, other.user) == (user.username, "")
 
 
+def test_a_label_selects_the_sessions_to_end(url, user, request):
+    if url != "memory://" and not request.getfixturevalue("tells_end_reasons"):
+        pytest.skip("needs Sojourn 0.7.0")
+    firefox, safari = (Browser(HTTP_USER_AGENT=agent).log_in(user) for agent in ("Firefox", "Safari"))
+    assert log_out_by_label(user, "browser", "Safari") == 1
+    assert (firefox.user, SessionStore(safari.session_id).end_reason) == (user.username, "logout")
+
+
 def test_the_devices_page(user, reason):
     agents = ["Firefox", "<i>Television", "Safari", "Chrome"]
     browsers = []
@@ -235,7 +243,7 @@ def test_the_devices_page(user, reason):
     for end, remaining in (devices[2].handle, [True, False, True, True]), ("others", [True, False, False, False]), ("all", [False] * 4):
         assert firefox.post("/devices", {"end": end}).status_code == 302
         assert [SessionStore().exists(browser.session_id) for browser in browsers] == remaining
-    assert [SessionStore(browser.session_id).end_reason for browser in (television, safari)] == [reason("deleted")] * 2
+    assert [SessionStore(browser.session_id).end_reason for browser in (television, safari)] == [reason("logout")] * 2
 
 
 def test_the_template_can_be_overridden(user, configure, tmp_path):

@@ -6,7 +6,7 @@ use sojourn_core::{
     Answer, Command, Key, Kind, Op, Outcome, Owner, Projection, Query, Refusal, RegionId, Request, Rules, Slot, Stamp,
     State, Token,
     command::MintedIds,
-    logins::sort_newest_first,
+    logins::{EndCause, sort_newest_first},
     minted_ids::{MintKey, Minted, Provenance, stated},
     policy::Policy,
     query::{Cursor, Filter, Line, PAGE_COUNT_MAX, RevocationsOf},
@@ -23,7 +23,7 @@ use sojourn_proto::{
         calls::{
             Changes, Create, Get, List, MoveSession, Nothing, One, OwnerGiven, Patch, Put, Rename, Revoke, Update, User,
         },
-        users::{EndUserSessions, ListUserSessions, user_session},
+        users::{EndUserSessions, GetEndCause, ListUserSessions, user_session},
         v1,
     },
     wire::{decode_all, encode},
@@ -176,11 +176,17 @@ impl<'a> Shard<'a> {
     }
 
     pub fn end_user_sessions(&mut self, call: &EndUserSessions) -> Result<v1::EndUserSessionsResponse, Failure> {
-        let mut ended = 0;
-        for line in self.sessions_of(&call.user)?.iter().filter(|line| call.selection.includes(&line.id)) {
-            ended += count(&self.apply(&self.key(&line.id)?, Op::Destroy)?);
+        let (mut ended, mut rules) = (0, rules());
+        rules.logins.end_cause = Some(EndCause::Logout);
+        for line in self.sessions_of(&call.user)?.iter().filter(|line| call.selection.includes(line)) {
+            ended += count(&self.apply_by(rules, &self.key(&line.id)?, Op::Destroy)?);
         }
         Ok(v1::EndUserSessionsResponse { ended })
+    }
+
+    pub fn get_end_cause(&self, call: &GetEndCause) -> Result<v1::GetEndCauseResponse, Failure> {
+        let record = self.state.record(&self.key(&call.id)?);
+        Ok(record.and_then(|it| EndCause::of(it.life.get(), it.idle_deadline, it.owner.as_deref())).into())
     }
 
     fn sessions_of(&self, user: &[u8]) -> Result<Vec<Line>, Failure> {
@@ -284,14 +290,12 @@ impl<'a> Shard<'a> {
     }
 
     fn apply(&mut self, key: &Key, op: Op) -> Result<Outcome, Failure> {
-        let command = Command {
-            request: Request::default(),
-            key: key.clone(),
-            rules: rules(),
-            touched: None,
-            based_on: Vec::new(),
-            op,
-        };
+        self.apply_by(rules(), key, op)
+    }
+
+    fn apply_by(&mut self, rules: Rules, key: &Key, op: Op) -> Result<Outcome, Failure> {
+        let command =
+            Command { request: Request::default(), key: key.clone(), rules, touched: None, based_on: Vec::new(), op };
         let mut effects = Vec::new();
         let outcome = self.state.apply(self.now, command, &mut effects);
         for effect in effects {

@@ -103,6 +103,10 @@ impl Sessions for Served {
         told(self.ask(request, |shard, call| shard.end_user_sessions(&call)))
     }
 
+    async fn get_end_cause(&self, request: Request<v1::GetEndCauseRequest>) -> Answer<v1::GetEndCauseResponse> {
+        told(self.ask(request, |shard, call| shard.get_end_cause(&call)))
+    }
+
     async fn count(&self, request: Request<v1::CountRequest>) -> Answer<v1::CountResponse> {
         told(self.ask(request, |shard, call| Ok(shard.count(call))))
     }

@@ -8,7 +8,7 @@
 
 use crate::{
     ids::{Key, Slot},
-    session::{Incarnation, Life, Owner, Record, Version},
+    session::{Incarnation, Life, Record, Version},
 };
 
 /// A source's digest of one slot.
@@ -37,7 +37,7 @@ fn shape(record: &Record) -> [u64; 9] {
         u64::from(epoch) << 32 | u64::from(home_epoch),
         sequence,
         record.idle_timeout_ms,
-        record.absolute_deadline,
+        record.stored_deadline(),
         record.body_bytes(),
         record.field_count(),
         u64::from(record.owner.is_some()),
@@ -47,9 +47,10 @@ fn shape(record: &Record) -> [u64; 9] {
 /// The contribution of a live session to its slot's sum.
 pub(crate) fn share(key: &Key, record: &Record) -> u64 {
     let mut mixed = shape(record).into_iter().fold(name(key), mix);
-    let Some(Owner { user, revocation_epoch, labels }) = record.owner.as_deref() else { return mixed };
-    mixed = mix(mix_bytes(mixed, user), *revocation_epoch);
-    labels.iter().fold(mixed, |mixed, (name, value)| mix_bytes(mix_bytes(mixed, name), value))
+    let Some(owner) = record.owner.as_deref() else { return mixed };
+    mixed = mix(mix_bytes(mixed, &owner.user), owner.revocation_epoch);
+    owner.for_each_stored_label(|name, value| mixed = mix_bytes(mix_bytes(mixed, name), value));
+    mixed
 }
 
 /// The contribution of a record that is kept aside during a slot move, live or ended. It covers everything that a

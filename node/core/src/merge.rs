@@ -40,7 +40,7 @@ fn join(left: &Record, right: &Record, life: Life) -> Record {
     }
     // A body that lives on keeps its own life, which says whether it is frozen.
     if life != Life::Live {
-        if record.renamed_to().is_none() {
+        if !record.has_end_note() {
             record.owner = None;
         }
         record.life = life.into();
@@ -87,8 +87,8 @@ pub(crate) fn is_superseded_expiry(expiry: &Record, other: &Record) -> bool {
 /// Orders the bodies of one incarnation. The parts that are dropped when a session ends are compared last, so that
 /// they decide nothing else.
 fn rank(record: &Record) -> impl Ord {
-    let Record { version, absolute_deadline, home, kind, idle_timeout_ms, owner, body, .. } = record;
-    (version, absolute_deadline, home, kind, idle_timeout_ms, owner, body)
+    let Record { version, home, kind, idle_timeout_ms, owner, body, .. } = record;
+    (version, record.stored_deadline(), home, kind, idle_timeout_ms, owner, body)
 }
 
 #[cfg(test)]

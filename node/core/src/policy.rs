@@ -3,7 +3,7 @@
 use crate::{
     command::{MintedIds, Rules},
     ids::{NamespaceId, Stamp},
-    logins::LoginRules,
+    logins::{EndCause, Eviction, LoginRules},
     migration::Moving,
     session_keys::SessionKeys,
 };
@@ -45,8 +45,10 @@ impl FieldsFormat {
 pub struct LoginLimits {
     /// The lifetime of sessions with client-supplied ids, counted from their creation.
     pub lifetime_ms: u64,
-    /// How many sessions a user may have. A login beyond that ends the oldest.
+    /// How many sessions a user may have.
     pub sessions_per_user: u64,
+    /// Which one a login beyond that ends.
+    pub eviction: Eviction,
 }
 
 /// The values at the user's path that mean a visitor who has not logged in, such as `0`.
@@ -81,6 +83,8 @@ pub enum LogoutAck {
     Geo,
     /// Only the session's primary.
     Local,
+    /// As [`Self::Geo`], but not for the deletion of a session without a user: see [`Policy::confirms_only_users`].
+    Users,
 }
 
 /// How a namespace behaves across regions: see `docs/reference/consistency.md`.
@@ -388,7 +392,7 @@ impl Policy {
         if self.moving.migration.is_some() {
             return LoginRules::default();
         }
-        let LoginLimits { lifetime_ms, sessions_per_user } = self.login_limits;
+        let LoginLimits { lifetime_ms, sessions_per_user, eviction: _ } = self.login_limits;
         let protects_logouts = self.after_destroy == AfterDestroy::Anonymous;
         LoginRules {
             lifetime_ms: if minted { 0 } else { lifetime_ms },
@@ -396,13 +400,14 @@ impl Policy {
             // It matters only with a lifetime. Left unset otherwise, the rules fit earlier formats.
             reads_users: lifetime_ms > 0 && self.reads_users(),
             records_logins: protects_logouts || sessions_per_user > 0,
+            end_cause: None,
         }
     }
 
     /// The rules for ending a user's session so that no late save brings it back, whatever `after_destroy` says.
-    pub fn logout_rules(&self) -> Rules {
+    pub fn logout_rules(&self, cause: EndCause) -> Rules {
         let rules = self.rules(false);
-        Rules { logins: LoginRules { protects_logouts: true, ..rules.logins }, ..rules }
+        Rules { logins: LoginRules { protects_logouts: true, end_cause: Some(cause), ..rules.logins }, ..rules }
     }
 
     /// Whether the user of a session is read from its contents.
@@ -417,7 +422,16 @@ impl Policy {
 
     /// Whether another region has to confirm logouts.
     pub fn confirms_logouts(&self) -> bool {
-        self.logout_ack == LogoutAck::Geo && self.effective_consistency() != Consistency::Bounded
+        self.logout_ack != LogoutAck::Local && self.effective_consistency() != Consistency::Bounded
+    }
+
+    /// Whether the key with this id may be deleted without that if it has no user. It must be declared a session, or it could be a
+    /// one-time code; and only `after_destroy = anonymous` has a session remember that it once had a user.
+    pub fn confirms_only_users(&self, id: &[u8]) -> bool {
+        self.logout_ack == LogoutAck::Users
+            && self.reads_users()
+            && self.login_rules(false).protects_logouts
+            && self.session_keys.matches(id)
     }
 
     /// Whether a region has to reserve a key before it creates it conditionally. See [`crate::key_leases`].

@@ -49,6 +49,7 @@ pub fn live_record() -> Record {
         idle_timeout_ms: 0,
         idle_deadline: NEVER,
         absolute_deadline: 1_000,
+        ban: None,
         owner: None,
         body: Body::Hot(Fields::new()),
     }

@@ -1,6 +1,9 @@
 //! A session's record: what a replica stores about a session, live or destroyed.
 
-use crate::ids::{RegionId, Stamp};
+use crate::{
+    ids::{RegionId, Stamp},
+    logins::{Ban, Login},
+};
 use std::{collections::BTreeMap, fmt};
 
 pub use crate::fields::{Block, Edit, Fields};
@@ -84,6 +87,8 @@ pub struct Owner {
     pub revocation_epoch: u64,
     /// Labels that the application set.
     pub labels: BTreeMap<Box<[u8]>, Box<[u8]>>,
+    /// What the state machine has recorded.
+    pub login: Login,
 }
 
 /// Whether a session is live.
@@ -192,6 +197,8 @@ pub struct Record {
     pub idle_deadline: Stamp,
     /// When it ends at the latest.
     pub absolute_deadline: Stamp,
+    /// What a tombstone keeps from being written under its id. With one, it has no absolute deadline.
+    pub ban: Option<Ban>,
     /// The user it belongs to, and its labels. Boxed because most sessions of Redis clients have none.
     pub owner: Option<Box<Owner>>,
     /// Its fields; empty in a tombstone.

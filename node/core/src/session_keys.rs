@@ -126,7 +126,7 @@ mod tests {
             idle_timeout_ms: 1_000,
             idle_timeout_ms_max: 2_000,
             after_destroy: AfterDestroy::Refuse,
-            login_limits: LoginLimits { lifetime_ms: 3_000, sessions_per_user: 1 },
+            login_limits: LoginLimits { lifetime_ms: 3_000, sessions_per_user: 1, ..LoginLimits::default() },
             ..Policy::default()
         };
         assert_eq!(policy.rules_for([b"cache:1".as_slice()]), Policy::default().rules(false));

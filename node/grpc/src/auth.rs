@@ -295,7 +295,8 @@ fn priority(call: &str) -> Option<Priority> {
 const PIPELINE: &str = "Pipeline";
 
 /// The calls that users may make who may only read.
-const READING: [&str; 8] = ["Get", "ReadUser", "ListUserSessions", "Count", "List", "Watch", "Topology", PIPELINE];
+const READING: [&str; 9] =
+    ["Get", "GetEndCause", "ReadUser", "ListUserSessions", "Count", "List", "Watch", "Topology", PIPELINE];
 
 /// The namespace that a user asks for, or else the first that is granted; and the user's name.
 async fn enter_as_user(

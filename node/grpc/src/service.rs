@@ -182,6 +182,10 @@ impl Sessions for SessionsService {
         noted(ending, self.answer(request, |api, scope, call| Box::pin(api.end_user_sessions(scope, call))).await)
     }
 
+    async fn get_end_cause(&self, request: Request<v1::GetEndCauseRequest>) -> Answer<v1::GetEndCauseResponse> {
+        self.answer(request, |api, scope, call| Box::pin(api.get_end_cause(scope, call))).await
+    }
+
     async fn count(&self, request: Request<v1::CountRequest>) -> Answer<v1::CountResponse> {
         self.answer(request, |api, scope, call| Box::pin(api.count(scope, call))).await
     }

@@ -123,7 +123,7 @@ impl SessionMover {
                 // A successor may have gone on to a phase in which that store is behind.
                 primary.check(&key)?;
                 let now = self.backend.now_ms();
-                let record = found.map(|found| conversion::record(key.id(), &found, now, &served.policy, served.home));
+                let record = found.map(|found| self.record(&served, key.id(), &found, now));
                 let record = record.map(|record| (key, record));
                 Ok(State::transient(served.home, record).query(now, &|_, _| None, &query).0)
             }

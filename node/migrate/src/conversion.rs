@@ -11,8 +11,10 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 const DEADLINE_MS_MIN: u64 = 2_000;
 
 /// A session of another store as a record. Its version follows from its contents, so it is the same at each reading, and a
-/// client that writes only over what it has seen gets along with that.
-pub fn record(id: &[u8], stored: &StoredSession, now: Stamp, policy: &Policy, region: RegionId) -> Record {
+/// client that writes only over what it has seen gets along with that. `format` is the region's data format.
+pub fn record(id: &[u8], stored: &StoredSession, now: Stamp, policy: &Policy, region: RegionId, format: u8) -> Record {
+    let mut owner = owner(id, stored, policy);
+    owner.iter_mut().for_each(|owner| formats::fit_to_format(owner, format));
     let idle_deadline = stored.deadline.unwrap_or(NEVER);
     let idle_timeout_ms = match stored.deadline {
         None => 0,
@@ -30,7 +32,8 @@ pub fn record(id: &[u8], stored: &StoredSession, now: Stamp, policy: &Policy, re
         idle_timeout_ms,
         idle_deadline,
         absolute_deadline: now.saturating_add(policy.foreign_absolute_ms).max(latest),
-        owner: owner(id, stored, policy),
+        ban: None,
+        owner,
         body: Body::Hot(stored.fields.clone()),
     }
 }
@@ -106,7 +109,7 @@ mod tests {
         let policy = Policy { fields: FieldsFormat::Json, user_path: "user".to_owned(), ..Policy::default() };
         for deadline in [None, Some(90_000)] {
             let session = StoredSession::value(*br#"{"user":7}"#, deadline);
-            let record = record(b"id", &session, 60_000, &policy, RegionId(2));
+            let record = record(b"id", &session, 60_000, &policy, RegionId(2), sojourn_proto::wire::FORMAT_VERSION);
             assert!(record.is_live(80_000) && record.owner.as_ref().is_some_and(|owner| &*owner.user == b"7"));
             assert_eq!(stored(&record), Some(session.clone()));
             assert_eq!(view(&record).as_ref().map(stored_view), Some(session));

@@ -169,9 +169,7 @@ impl SessionMover {
         replace: bool,
     ) -> Result<Vec<(Key, Op)>, Unavailable> {
         let now = self.backend.now_ms();
-        let view = |key: &Key, stored: &StoredSession| {
-            conversion::view(&conversion::record(key.id(), stored, now, &served.policy, served.home))
-        };
+        let view = |key: &Key, stored: &StoredSession| conversion::view(&self.record(served, key.id(), stored, now));
         let views = found.into_iter().filter_map(|(key, found)| view(&key, &found?).map(|view| (key, view))).collect();
         self.placed(primary, views, replace).await
     }

@@ -10,7 +10,7 @@ use sojourn_cluster::{
     pipeline::{migrating_rename::Intent, migration::primary::MigrationPrimary},
 };
 use sojourn_core::{
-    Command, Key, Life, Op, Outcome, Projection, Record, Request, State,
+    Command, Key, Life, Op, Outcome, Projection, Record, Request, Stamp, State,
     migration::{Course, Note},
 };
 use sojourn_storage::env::spawn;
@@ -85,6 +85,11 @@ impl SessionMover {
         Ok(outcome.into())
     }
 
+    /// See [`conversion::record`].
+    pub(crate) fn record(&self, served: &Served, id: &[u8], stored: &StoredSession, now: Stamp) -> Record {
+        conversion::record(id, stored, now, &served.policy, served.home, self.backend.written_format())
+    }
+
     /// The outcome of a command and its changes, for sessions as they were `found`.
     fn apply(
         &self,
@@ -94,9 +99,9 @@ impl SessionMover {
         may_be_shared: bool,
     ) -> (Outcome, Vec<Change>) {
         let now = self.backend.now_ms();
-        let sessions = found.iter().filter_map(|(key, found)| {
-            Some((key.clone(), conversion::record(key.id(), found.as_ref()?, now, &served.policy, served.home)))
-        });
+        let sessions = found
+            .iter()
+            .filter_map(|(key, found)| Some((key.clone(), self.record(served, key.id(), found.as_ref()?, now))));
         let (mut state, mut effects) = (State::transient(served.home, sessions), Vec::new());
         let once = Command { request: Request::default(), touched: None, ..command.clone() };
         let outcome = state.apply(now, once, &mut effects);
@@ -164,13 +169,7 @@ impl SessionMover {
 
     /// Writes an empty session of a new incarnation, so that its tombstone wins over any copy that a former primary returns with.
     fn placeholder(&self, served: &Served) -> Option<Op> {
-        let record = conversion::record(
-            b"",
-            &StoredSession::value([], None),
-            self.backend.now_ms(),
-            &served.policy,
-            served.home,
-        );
+        let record = self.record(served, b"", &StoredSession::value([], None), self.backend.now_ms());
         Some(Op::CopyIn { view: Box::new(conversion::view(&record)?), replace: true })
     }
 }

@@ -27,6 +27,7 @@ struct Figures {
     large: IntCounterVec,
     crossed: IntCounterVec,
     overwritten: IntCounter,
+    dropped_logins: IntCounter,
     blocked: IntCounter,
     blocked_time: prometheus::Counter,
 }
@@ -58,6 +59,10 @@ impl Figures {
                 "Saves of a session that was modified (merged), or deleted or expired (ended), since the client read \
                  it.",
             )?,
+            dropped_logins: IntCounter::new(
+                "resp_dropped_logins_total",
+                "Saves with a user that were dropped, because a login under their key had been ended.",
+            )?,
             blocked: IntCounter::new(
                 "resp_blocked_replies_total",
                 "Replies that waited 20 ms or more behind a slower command of their connection.",
@@ -70,7 +75,7 @@ impl Figures {
         })
     }
 
-    fn parts(&self) -> [&dyn Collector; 11] {
+    fn parts(&self) -> [&dyn Collector; 12] {
         let Self {
             server: _,
             open,
@@ -82,10 +87,24 @@ impl Figures {
             large,
             crossed,
             overwritten,
+            dropped_logins,
             blocked,
             blocked_time,
         } = self;
-        [open, buffered, connections, commands, bytes, reads, large, crossed, overwritten, blocked, blocked_time]
+        [
+            open,
+            buffered,
+            connections,
+            commands,
+            bytes,
+            reads,
+            large,
+            crossed,
+            overwritten,
+            dropped_logins,
+            blocked,
+            blocked_time,
+        ]
     }
 
     fn take(&self, server: &Server) {
@@ -95,6 +114,7 @@ impl Figures {
         raise(&self.blocked, &stats.blocked_replies);
         self.blocked_time.inc_by((stats.blocked_ms.total() as f64 / 1e3 - self.blocked_time.get()).max(0.0));
         raise(&self.commands, &stats.commands);
+        raise(&self.dropped_logins, &stats.dropped_logins);
         raise(&self.overwritten, &saves.overwritten);
         for (counter, label, source) in [
             (&self.connections, "accepted", &stats.connections),

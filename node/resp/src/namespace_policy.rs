@@ -81,6 +81,7 @@ pub fn string_value(
     let user = owner.as_ref().map_or(&[][..], |owner| &owner.user);
     let kept = admit(server, (namespace, user), Fields::value(value.into()))?.into_value();
     let Some(mut owner) = owner else { return Ok((kept, None)) };
+    formats::fit_to_format(&mut owner, server.backend.written_format());
     owner.revocation_epoch = server.epochs.get(namespace.id.0, &owner.user);
     Ok((kept, Some(Box::new(owner))))
 }
@@ -129,6 +130,14 @@ fn note_refused(
 ) {
     let (user, largest) = if namespace.stays() { Default::default() } else { (user, largest) };
     server.gate.symptoms().note_refused_save(namespace.id, user, bytes, largest);
+}
+
+/// Counts a save with a user that was answered with null, unless a condition or `GET` explains that. Its client sees no error.
+pub fn note_unapplied_login(server: &Server, Command { key, op, .. }: &Command) {
+    if matches!(op, Op::Set { condition: sojourn_core::Condition::Always, get: false, .. }) {
+        server.stats.dropped_logins.add(1);
+        server.gate.symptoms().dropped_logins.note(key, std::time::Instant::now());
+    }
 }
 
 /// The sessions that writes may add although the namespace is full; none if it has room. A full namespace allows

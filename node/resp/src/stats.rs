@@ -39,6 +39,8 @@ pub struct Stats {
     pub size_errors: Counter,
     /// Values above the namespace's `size_bytes_max`, refused.
     pub size_refusals: Counter,
+    /// Saves with a user that were dropped, because a login under their key had been ended.
+    pub dropped_logins: Counter,
     /// Connections that were closed because a reply was too large.
     pub cut_unread: Counter,
     /// Replies that waited behind a slower command of their connection.

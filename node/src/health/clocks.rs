@@ -18,7 +18,7 @@ pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
         );
         Some(kinds::CLOCK_OFF.warning(&member.node, problem, remedy::set_clock(member, seen)))
     });
-    (!seen.regions.is_empty()).then(|| found.collect())
+    (!seen.regions.is_empty()).then(|| found.chain(super::region_clocks::findings(seen, thresholds)).collect())
 }
 
 #[cfg(test)]

@@ -64,6 +64,7 @@ kinds! {
     REGION_WAITS: "region_waits", "latency";
     SHARED_CONNECTION: "shared_connection", "clients";
     CROSS_SLOT_SCRIPT: "cross_slot_script", "clients";
+    LOGINS_DROPPED: "logins_dropped", "clients";
     BUSY: "busy", "latency", "SojournBusy", "15m", "@ has high CPU usage and needs more nodes";
     OVERLOAD: "overload", "overload", "SojournOverloaded", "30s", "requests are refused because of overload (@)";
     NAMESPACE_FULL: "namespace_full", "flood", "SojournNamespaceFull", "0s", "namespace @ is full or almost full";

@@ -10,6 +10,7 @@ mod clients;
 mod clocks;
 mod controllers;
 mod disks;
+mod dropped_logins;
 mod floods;
 #[cfg(test)]
 pub mod healthy;
@@ -25,6 +26,7 @@ mod migrations;
 pub mod namespaces;
 mod nodes;
 mod overload;
+mod region_clocks;
 mod regions;
 pub mod remedy;
 mod replicas;

@@ -17,6 +17,7 @@ pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
             failures(seen, thresholds)?,
             by_stats(seen, overload::of_region)?,
             by_stats(seen, clients::cross_slot_script)?,
+            by_stats(seen, super::dropped_logins::of_region)?,
         ]
         .concat(),
     )

@@ -1,6 +1,6 @@
 //! A user's sessions: finding, listing, limiting and ending them. `deploy/examples/tests` does the same through real frameworks.
 
-use sojourn_client::{Client, MemoryStore, NewSession, SessionId};
+use sojourn_client::{Client, EndCause, MemoryStore, NewSession, SessionId};
 use sojourn_test_kit::{
     cluster::{Cluster, eu, na},
     released, until, until_found,
@@ -71,6 +71,11 @@ async fn users_are_found_in_values_in_hashes_and_by_name() {
         assert_eq!(client.end_user_session("bob", &ids[0].handle()).await, Ok(false));
         assert_eq!(client.end_user_session("ann", &ids[0].handle()).await, Ok(true));
         assert_eq!(client.end_other_sessions("ann", &ids[1]).await, Ok(2));
+        let labelled = client.create(NewSession::new().user("ann").label("sid", "1")).await.expect("created").id;
+        assert_eq!(client.end_sessions_with_label("ann", "sid", "2").await, Ok(0));
+        assert_eq!(client.end_sessions_with_label("ann", "sid", "1").await, Ok(1));
+        assert_eq!(client.end_cause(&labelled).await, Ok(Some(EndCause::Logout)));
+        assert_eq!(client.end_cause(&ids[1]).await, Ok(None));
         let left = client.user_sessions("ann").await.expect("listed");
         assert_eq!(Vec::from_iter(left.into_iter().map(|session| session.handle)), [ids[1].handle()]);
     }
@@ -89,7 +94,7 @@ fn limits_and_logouts_reach_other_regions_and_areas() {
     for (id, port) in [("a", APAC), ("b", eu(0)), ("c", APAC), ("d", na(0))] {
         expect(cluster, port, &[(&save(id, 7), "+OK")]);
     }
-    until("the oldest has ended", || cluster.served_at(APAC, "EXISTS a") == ":0");
+    until("the oldest has ended", || cluster.served_at(APAC, "SOJOURN.ENDED a") == "limit");
     for port in [na(0), eu(0), APAC] {
         until_found("the regions agree", || cluster.served_at(port, "SOJOURN.SESSIONS 7"), |listed| listed == "*3");
     }
@@ -133,6 +138,35 @@ fn the_session_limit_leaves_visitors_alone() {
 }
 
 #[test]
+#[ignore = "the gate has no time left: run by .ci/full"]
+fn the_limit_can_spare_a_device_in_use_and_a_label_selects_sessions() {
+    let cluster = &crate::spec("na", 1).serve();
+    let flags = "--framework php --label-paths sid=sid --session-eviction lru";
+    cluster.done(&Vec::from_iter("namespace set default".split(' ').chain(flags.split(' '))));
+    for id in ["phone", "abandoned", "laptop"] {
+        expect(cluster, na(0), &[(&format!("SET {id} sid|i:{};user_id|i:7; EX 3600", id.len()), "+OK")]);
+    }
+    // Times are in ms. The limit comes last, so that it does not race with the use.
+    std::thread::sleep(std::time::Duration::from_millis(5));
+    expect(cluster, na(0), &[("SET phone sid|i:5;user_id|i:7; EX 3600", "+OK")]);
+    cluster.set_default(&[("max_sessions_per_user", "2")]);
+    until("the limit is applied", || cluster.served_at(na(0), "SOJOURN.ENDED abandoned") == "limit");
+    expect(
+        cluster,
+        na(0),
+        &[
+            ("SOJOURN.LOGOUT 8 LABEL sid=5", ":0"),
+            ("SOJOURN.LOGOUT 7 LABEL sid=5", ":1"),
+            ("SOJOURN.ENDED phone", "logout"),
+            ("EXISTS laptop", ":1"),
+            (&save("phone", 7), "$-1"),
+        ],
+    );
+    assert!(cluster.answer_at(na(0), "SOJOURN.LOGOUT 7 LABEL sid").starts_with("-ERR give the label as"));
+    assert_eq!(cluster.first().metric("sojourn_resp_dropped_logins_total").expect("a metric"), 1.0);
+}
+
+#[test]
 fn visitors_whom_an_earlier_release_took_for_a_user_survive_the_upgrade() -> anyhow::Result<()> {
     if !released::are_available() {
         return Ok(());
@@ -155,8 +189,16 @@ fn visitors_whom_an_earlier_release_took_for_a_user_survive_the_upgrade() -> any
     save_three(&cluster, "visitor", &["b:0;"]);
     expect(&cluster, na(0), &[("SOJOURN.SESSIONS false", "*0"), ("DBSIZE", ":5")]);
 
-    cluster.run(&["namespace", "set", "default", "--guest-ids", "0"]).reports(1, &["upgrade finalize"]);
+    // Nodes of that release would show the label of unreadable sessions.
+    expect(&cluster, na(0), &[("SET encrypted ciphertext", "+OK"), ("HSET object user_id a:1:{i:0;i:7;}", ":1")]);
+    cluster.run(&["namespace", "show", "default"]).prints(0, &["known user: 2 of 7"]);
+    assert!(!cluster.done(&["namespace", "show", "default"]).out.contains("unreadable: "));
+
+    for setting in [["--guest-ids", "0"], ["--session-eviction", "lru"], ["--logout-ack", "users"]] {
+        cluster.run(&["namespace", "set", "default", setting[0], setting[1]]).reports(1, &["upgrade finalize"]);
+    }
     cluster.done(&["cluster", "upgrade", "finalize"]);
+    until("they are labelled", || cluster.done(&["namespace", "show", "default"]).out.contains("unreadable: 2"));
     cluster.set_default(&[("guest_ids", "0")]);
     Ok(())
 }

@@ -217,7 +217,7 @@ impl From<Change> for v1::Change {
             kind: kind.into(),
             version: Some(version.into()),
             deadline_ms: deadline,
-            owner: owner.map(|owner| (*owner).into()),
+            owner: super::session::shown_owner(owner),
             incarnation: Some(incarnation.into()),
         }
     }

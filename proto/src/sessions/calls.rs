@@ -23,7 +23,10 @@ impl OwnerGiven {
     /// The owner of a login that read `revocation_epoch`.
     pub fn at_epoch(self, revocation_epoch: u64) -> Owner {
         let Self { user, revocation_epoch: _, labels } = self;
-        Owner { user, revocation_epoch, labels }
+        let mut owner = Owner { user, revocation_epoch, ..Owner::default() };
+        // As replicas will decode it.
+        labels.iter().for_each(|(name, value)| owner.add_stored_label(name, value));
+        owner
     }
 }
 

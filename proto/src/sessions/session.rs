@@ -69,11 +69,18 @@ fn kind(number: i32) -> Result<Option<Kind>, Malformed> {
 }
 
 impl From<Owner> for v1::Owner {
-    fn from(Owner { user, revocation_epoch, labels }: Owner) -> Self {
+    fn from(Owner { user, revocation_epoch, labels, login: _ }: Owner) -> Self {
         let labels = labels.into_iter().filter(|(name, _)| !is_reserved(name));
         let labels = labels.map(|(name, value)| v1::Label { name: shared(name), value: shared(value) });
         Self { user: shared(user), revocation_epoch: Some(revocation_epoch), labels: labels.collect() }
     }
+}
+
+/// A rename gives an anonymous session an owner, only to record its origin. Applications may take any owner for a login.
+pub(super) fn shown_owner(owner: Option<Box<Owner>>) -> Option<v1::Owner> {
+    let is_only_origin =
+        |owner: &Owner| owner.login.origin.is_some() && owner.user.is_empty() && owner.labels.is_empty();
+    owner.filter(|owner| !is_only_origin(owner)).map(|owner| (*owner).into())
 }
 
 impl TryFrom<v1::Owner> for OwnerGiven {
@@ -126,7 +133,7 @@ pub(super) fn session(id: Bytes, view: View) -> v1::Session {
         idle_timeout_ms,
         idle_deadline_ms: idle_deadline,
         absolute_deadline_ms: absolute_deadline,
-        owner: owner.map(|owner| (*owner).into()),
+        owner: shown_owner(owner),
         field_count,
         bytes,
         fields: fields_out(&fields),

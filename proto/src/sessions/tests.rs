@@ -113,3 +113,12 @@ fn a_conflict_carries_the_record_as_far_as_a_header_can() {
         assert_eq!(current.version, Some(v1::Version { epoch: 1, home_epoch: 2, sequence: 3 }));
     }
 }
+
+#[test]
+fn a_renamed_anonymous_session_shows_no_owner() {
+    let mut owner = Box::<Owner>::default();
+    owner.login.origin = Some(sojourn_core::logins::Origin { id_hash: 1, stamp: 2 });
+    assert_eq!(super::session::shown_owner(Some(owner.clone())), None);
+    owner.user = b"u7".as_slice().into();
+    assert_eq!(super::session::shown_owner(Some(owner)).map(|shown| shown.labels), Some(Vec::new()));
+}

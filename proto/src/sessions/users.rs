@@ -7,7 +7,7 @@ use super::{
 };
 use bytes::Bytes;
 use sojourn_core::{
-    logins::{Selection, handle},
+    logins::{EndCause, Selection, handle},
     query::Line,
 };
 
@@ -29,6 +29,36 @@ pub struct EndUserSessions {
     pub selection: Selection,
 }
 
+/// Asks why a session has ended.
+#[derive(Clone, PartialEq, Eq)]
+pub struct GetEndCause {
+    /// The session's id.
+    pub id: Box<[u8]>,
+}
+
+impl TryFrom<v1::GetEndCauseRequest> for GetEndCause {
+    type Error = Malformed;
+
+    fn try_from(v1::GetEndCauseRequest { id }: v1::GetEndCauseRequest) -> Result<Self, Malformed> {
+        if id.is_empty() { Err(Malformed("the id must not be empty".to_owned())) } else { Ok(Self { id: boxed(&id) }) }
+    }
+}
+
+impl From<Option<EndCause>> for v1::GetEndCauseResponse {
+    fn from(cause: Option<EndCause>) -> Self {
+        let cause = match cause {
+            None => v1::EndCause::Unspecified,
+            Some(EndCause::Expired) => v1::EndCause::Expired,
+            Some(EndCause::Renamed) => v1::EndCause::Renamed,
+            Some(EndCause::Revoked) => v1::EndCause::Revoked,
+            Some(EndCause::Logout) => v1::EndCause::Logout,
+            Some(EndCause::Limit) => v1::EndCause::Limit,
+            Some(EndCause::Deleted) => v1::EndCause::Deleted,
+        };
+        Self { cause: cause.into() }
+    }
+}
+
 impl TryFrom<v1::ListUserSessionsRequest> for ListUserSessions {
     type Error = Malformed;
 
@@ -46,7 +76,15 @@ impl TryFrom<v1::EndUserSessionsRequest> for EndUserSessions {
         let selection = match selection {
             Some(Selected::Handle(handle)) => Selection::Handle(handle),
             Some(Selected::ExceptId(id)) if !id.is_empty() => Selection::Except(vec![boxed(&id)]),
-            _ => return Err(Malformed("set `handle` or `except_id`; to end all sessions, use `Revoke`".to_owned())),
+            Some(Selected::Label(v1::Label { name, value })) => Selection::Label {
+                name: owner_text("a label name", &name)?,
+                value: owner_text("a label value", &value)?,
+            },
+            _ => {
+                return Err(Malformed(
+                    "set `handle`, `except_id` or `label`; to end all sessions, use `Revoke`".to_owned(),
+                ));
+            }
         };
         Ok(Self { user: checked_user(&user)?, selection })
     }

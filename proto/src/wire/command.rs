@@ -5,7 +5,7 @@ use sojourn_core::{
     Command, Condition, Expiry, Op, Outcome, Refusal, Request, Rules,
     command::{ExpireCondition, ListEnd, MintedIds, MoveStep, ScoreRules},
     late_saves::Basis,
-    logins::LoginRules,
+    logins::{EndCause, LoginRules},
     reconciliation::Orphaned,
     state::PendingMove,
     tombstones::Return,
@@ -28,9 +28,10 @@ wire_struct!(Rules {
     @14 logins,
 });
 wire_struct!(
-    LoginRules { lifetime_ms, protects_logouts, reads_users, records_logins },
+    LoginRules { lifetime_ms, protects_logouts, reads_users, records_logins, @15 end_cause },
     may_be_left_out: |rules| *rules == LoginRules::default()
 );
+wire_enum!(EndCause { 0 => Expired, 1 => Renamed, 2 => Revoked, 3 => Logout, 4 => Limit, 5 => Deleted });
 wire_enum!(MintedIds { 0 => AsOthers, 1 => UsedOnce { absolute_ms }, 2 => New });
 wire_struct!(Basis { key_hash, incarnation, deadline });
 wire_struct!(Command { request, key, rules, touched, @15 based_on, op });

@@ -5,6 +5,7 @@ use crate::{wire_enum, wire_struct};
 use sojourn_core::{
     SlotTable,
     clock::Reading,
+    logins::Eviction,
     migration::{Migration, Moving, Phase},
     minted_ids::MintKey,
     node_count::{Advice, Reason, Situation},
@@ -144,9 +145,33 @@ wire_struct!(Policy {
 wire_struct!(SessionKeys { patterns }, may_be_left_out: |keys| keys.patterns.is_empty());
 // Nodes that know nothing of it would take guests for one user.
 wire_struct!(GuestIds { ids }, may_be_left_out: |guests| guests.ids.is_empty());
-wire_struct!(LoginLimits { lifetime_ms, sessions_per_user }, may_be_left_out: |limits| *limits == LoginLimits::default());
+wire_struct!(LoginLimits { lifetime_ms, sessions_per_user, @15 eviction }, may_be_left_out: |limits| *limits == LoginLimits::default());
 
-wire_switch!(LogoutAck: Geo, Local);
+wire_switch!(Eviction: Oldest, LeastRecentlyUsed);
+
+impl Wire for LogoutAck {
+    fn put(&self, out: &mut Writer) {
+        match self {
+            Self::Geo => out.push(0),
+            Self::Local => out.push(1),
+            Self::Users => {
+                out.need(15);
+                out.push(2);
+            }
+        }
+    }
+    fn take(input: &mut Reader<'_>) -> Result<Self, WireError> {
+        match input.varint()? {
+            0 => Ok(Self::Geo),
+            1 => Ok(Self::Local),
+            2 => Ok(Self::Users),
+            tag => Err(WireError::UnknownTag { of: "LogoutAck", tag }),
+        }
+    }
+    fn may_be_left_out(&self) -> bool {
+        *self == Self::Geo
+    }
+}
 
 impl Wire for Consistency {
     fn put(&self, out: &mut Writer) {

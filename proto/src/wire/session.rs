@@ -66,23 +66,77 @@ impl Wire for Fields {
 
 wire_struct!(Version { epoch, home_epoch, sequence });
 wire_struct!(Incarnation { stamp, region });
-wire_struct!(Owner { user, revocation_epoch, labels });
 wire_enum!(Kind { 0 => String, 1 => Hash, 2 => Set, 3 => SortedSet, @7 4 => List });
 wire_enum!(Life { 0 => Live, 1 => Dead { at, collect_at, expired } });
 wire_enum!(Body { 0 => Hot[fields], 1 => Cold { bytes, field_count } });
-wire_struct!(Record {
-    incarnation,
-    version,
-    home,
-    kind,
-    life,
-    written,
-    idle_timeout_ms,
-    idle_deadline,
-    absolute_deadline,
-    owner,
-    body,
-});
+
+impl Wire for Record {
+    /// Its ban is in the absolute deadline.
+    fn put(&self, out: &mut Writer) {
+        let Self {
+            incarnation,
+            version,
+            home,
+            kind,
+            life,
+            written,
+            idle_timeout_ms,
+            idle_deadline,
+            absolute_deadline: _,
+            ban: _,
+            owner,
+            body,
+        } = self;
+        incarnation.put(out);
+        version.put(out);
+        home.put(out);
+        kind.put(out);
+        life.put(out);
+        written.put(out);
+        idle_timeout_ms.put(out);
+        idle_deadline.put(out);
+        self.stored_deadline().put(out);
+        owner.put(out);
+        body.put(out);
+    }
+    fn take(input: &mut Reader<'_>) -> Result<Self, WireError> {
+        let record = Self {
+            incarnation: Wire::take(input)?,
+            version: Wire::take(input)?,
+            home: Wire::take(input)?,
+            kind: Wire::take(input)?,
+            life: Wire::take(input)?,
+            written: Wire::take(input)?,
+            idle_timeout_ms: Wire::take(input)?,
+            idle_deadline: Wire::take(input)?,
+            absolute_deadline: Wire::take(input)?,
+            ban: None,
+            owner: Wire::take(input)?,
+            body: Wire::take(input)?,
+        };
+        Ok(record.with_stored_ban())
+    }
+}
+
+impl Wire for Owner {
+    /// Its login is among the labels.
+    fn put(&self, out: &mut Writer) {
+        self.user.put(out);
+        self.revocation_epoch.put(out);
+        put_varint(self.stored_label_count(), out);
+        self.for_each_stored_label(|name, value| {
+            put_bytes(name, out);
+            put_bytes(value, out);
+        });
+    }
+    fn take(input: &mut Reader<'_>) -> Result<Self, WireError> {
+        let mut owner = Self { user: Wire::take(input)?, revocation_epoch: Wire::take(input)?, ..Self::default() };
+        for _ in 0..input.length()? {
+            owner.add_stored_label(take_bytes(input)?, take_bytes(input)?);
+        }
+        Ok(owner)
+    }
+}
 
 /// The tags of [`Life`], and one more.
 enum StoredLife {

@@ -54,7 +54,7 @@ wire_struct!(ShardReport {
 impl Wire for Revocation {
     /// The first release had only a number for each user: the epoch.
     fn put(&self, out: &mut Writer) {
-        let Self { base, counts, until, is_settled, erased_at, cutoff } = self;
+        let Self { base, counts, until, is_settled, erased_at, cutoff, logouts } = self;
         if !out.has(4) {
             return self.epoch().put(out);
         }
@@ -65,6 +65,7 @@ impl Wire for Revocation {
         // A region that still writes format 12 applies the revocation, and learns of the erasure after its upgrade.
         crate::put_field!(out, erased_at, 13);
         crate::put_field!(out, cutoff, 14);
+        crate::put_field!(out, logouts, 15);
     }
     fn take(input: &mut Reader<'_>) -> Result<Self, WireError> {
         let base = u64::take(input)?;
@@ -78,6 +79,7 @@ impl Wire for Revocation {
             is_settled: Wire::take(input)?,
             erased_at: crate::take_field!(input, 13),
             cutoff: crate::take_field!(input, 14),
+            logouts: crate::take_field!(input, 15),
         })
     }
 }

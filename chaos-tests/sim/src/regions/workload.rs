@@ -208,7 +208,7 @@ impl Taste {
             let user = user(rng);
             let is_slow = catalog.slow_logins && rng.random();
             let revocation_epoch = catalog.epoch(&user).saturating_sub(u64::from(is_slow));
-            owner = Some(Box::new(Owner { user, revocation_epoch, labels: BTreeMap::new() }));
+            owner = Some(Box::new(Owner { user, revocation_epoch, ..Owner::default() }));
         }
         catalog.sessions.lock().push(session.clone());
         let (kind, fields) = (Kind::Hash, self.first_fields(rng));

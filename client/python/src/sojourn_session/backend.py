@@ -6,7 +6,7 @@ from datetime import datetime
 from typing import Literal, Protocol
 
 #: "deleted" covers a logout, a logout from another device and the session limit, which the server does not tell apart.
-EndReason = Literal["expired", "deleted", "revoked", "renamed", "unknown"]
+EndReason = Literal["expired", "deleted", "logout", "limit", "revoked", "renamed", "unknown"]
 
 
 @dataclass(frozen=True)
@@ -96,6 +96,8 @@ class Backend(Protocol):
     def log_out_device(self, user: str, handle: str) -> bool: ...
 
     def log_out_others(self, user: str, current_key: str) -> int: ...
+
+    def log_out_by_label(self, user: str, name: str, value: str) -> int: ...
 
     def revoke(self, user: str) -> int: ...
 

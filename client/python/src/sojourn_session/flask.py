@@ -62,12 +62,15 @@ class Sojourn:
 
     def revoke(self, user: object) -> int:
         """Ends all sessions of a Flask-Login user, or of the user with this id, in all regions. Needs only an application context."""
-        get_id = getattr(user, getattr(getattr(current_app, "login_manager", None), "id_attribute", "get_id"), None)
-        name = users.user_name(get_id() if get_id else user)
+        name = _name(user)
         count = users.revoke(_store(), name)
         if has_request_context() and _store().user_of(session := _session()) == name:
             session.was_revoked, session.has_logged_in = True, False
         return count
+
+    def log_out_by_label(self, user: object, name: str, value: str) -> int:
+        """Ends a user's sessions that have this label, such as the `sid` of an OpenID Connect back-channel logout."""
+        return _store().backend.log_out_by_label(_name(user), name, value)
 
     def end_reason(self) -> EndReason | None:
         """Why the session of this request's cookie is missing. None if there is no cookie, or the session exists."""
@@ -271,6 +274,11 @@ def _session() -> SojournSession:
     _interface()
     session: SojournSession = current_session._get_current_object()  # type: ignore[attr-defined]
     return session
+
+
+def _name(user: object) -> str:
+    get_id = getattr(user, getattr(getattr(current_app, "login_manager", None), "id_attribute", "get_id"), None)
+    return users.user_name(get_id() if get_id else user)
 
 
 def _current_user() -> str:

@@ -107,11 +107,15 @@ class MemoryBackend:
 
     def log_out_device(self, user: str, handle: str) -> bool:
         with self._lock:
-            return self._end([key for key in self._of_user(user) if _handle(key) == handle], "deleted") > 0
+            return self._end([key for key in self._of_user(user) if _handle(key) == handle], "logout") > 0
 
     def log_out_others(self, user: str, current_key: str) -> int:
         with self._lock:
-            return self._end([key for key in self._of_user(user) if key != current_key], "deleted")
+            return self._end([key for key in self._of_user(user) if key != current_key], "logout")
+
+    def log_out_by_label(self, user: str, name: str, value: str) -> int:
+        with self._lock:
+            return self._end([key for key, it in self._of_user(user).items() if dict(it.owner.labels).get(name) == value], "logout")
 
     def revoke(self, user: str) -> int:
         with self._lock:

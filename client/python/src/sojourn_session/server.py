@@ -144,6 +144,11 @@ class ServerBackend:
     def log_out_others(self, user: str, current_key: str) -> int:
         return int(self.cluster.send("SOJOURN.LOGOUT", user, "EXCEPT", current_key))
 
+    def log_out_by_label(self, user: str, name: str, value: str) -> int:
+        if "=" in name:
+            raise ValueError("the name of the label must not contain '='")
+        return int(self.cluster.send("SOJOURN.LOGOUT", user, "LABEL", f"{name}={value}"))
+
     def revoke(self, user: str) -> int:
         return int(self.cluster.send("SOJOURN.REVOKE", user))
 

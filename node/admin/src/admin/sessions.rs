@@ -18,7 +18,7 @@ use sojourn_core::{
     Command, Key, Op, Outcome, Projection, RegionId,
     access::Role,
     command::{ExpireCondition, Expiry},
-    logins::Selection,
+    logins::{EndCause, Selection},
     minted_ids::Provenance,
     policy::Namespace,
     query::{Filter, Line, PAGE_COUNT_MAX, View},
@@ -104,7 +104,7 @@ pub async fn revoke_others(node: Node, Body(body): Body<RevokeOthers>) -> Answer
         return Err(HttpError::new(StatusCode::BAD_REQUEST, "the user to revoke is empty", "specify a user"));
     }
     let except: Vec<Vec<u8>> = except.iter().map(|id| unescape(id)).collect();
-    if user_sessions::check_indexed(&*node.backend, namespace.id).is_ok() {
+    if user_sessions::check_indexed(&*node.backend, namespace.id, EndCause::Logout).is_ok() {
         let hashed = node.backend.region().mint_key.pseudonym(namespace.id, &user);
         tracing::info!(target: "audit", namespace = namespace.name, user = hashed, "ending a user's other sessions");
         let others = Selection::Except(except.into_iter().map(Into::into).collect());

@@ -183,7 +183,7 @@ mod tests {
     const MINUTE: u64 = 60_000;
 
     fn known(life: Life, sequence: u64) -> KnownSession {
-        let owner = Owner { user: b"7".as_slice().into(), revocation_epoch: 0, labels: Default::default() };
+        let owner = Owner { user: b"7".as_slice().into(), revocation_epoch: 0, ..Owner::default() };
         let view = View {
             kind: Kind::String,
             incarnation: Incarnation { stamp: T - 90 * MINUTE, region: RegionId(0) },

@@ -46,6 +46,9 @@ pub struct Status {
     /// When the region began to sign ids with its current secret. Set only while it accepts the previous one.
     #[cfg_attr(test, schemars(with = "Option<crate::openapi::UnixMs>"))]
     pub secret_since: Option<u64>,
+    /// By region, at least how far its clocks are ahead of the answering node's; negative if behind. Empty before data format 15.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub region_clocks_ahead_ms: BTreeMap<String, i64>,
     /// Failing health checks of the answering node, most severe first.
     #[serde(default)]
     pub findings: Vec<Alert>,
@@ -301,7 +304,9 @@ impl From<Addresses> for region::Addresses {
 }
 
 impl From<RegionStatus> for Status {
-    fn from(RegionStatus { region, this_node, members, groups, advice, slots_wait }: RegionStatus) -> Self {
+    fn from(
+        RegionStatus { region, this_node, members, groups, advice, slots_wait, region_clocks_ahead_ms }: RegionStatus,
+    ) -> Self {
         let name = |node: NodeId| region.node_name(node);
         // Of a group whose nodes are all down, only its place is known.
         let placed = region.placement.iter().map(|(group, voters)| (*group, unheard(voters)));
@@ -322,6 +327,7 @@ impl From<RegionStatus> for Status {
             advice: advice.map(|advice| Advice::of(advice, region.shard_count())),
             other_secret: other_secret.map(str::to_owned),
             secret_since,
+            region_clocks_ahead_ms,
             findings: Vec::new(),
         }
     }

@@ -212,7 +212,7 @@ mod tests {
 
     #[test]
     fn ends_owners_and_strings_differ_too_and_nobody_is_somebody() {
-        let owner = Owner { user: b"7".as_slice().into(), revocation_epoch: 0, labels: BTreeMap::new() };
+        let owner = Owner { user: b"7".as_slice().into(), revocation_epoch: 0, ..Owner::default() };
         let mine = state::Side { owner: Some(Box::new(owner)), kind: Kind::String, ..side(7, &[("", "1")]) };
         let dead = Life::Dead { at: 1, collect_at: 2, expired: false };
         let theirs = state::Side { life: dead, kind: Kind::String, ..side(8, &[]) };

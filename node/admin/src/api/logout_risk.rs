@@ -16,11 +16,13 @@ impl LogoutRisk {
     pub fn of(name: &str, policy: &Policy) -> Option<Self> {
         let (cause, flags) = match (policy.consistency, policy.logout_ack) {
             _ if policy.ack_regions > 0 => return None,
-            (Consistency::Strong | Consistency::Local, LogoutAck::Geo) => return None,
+            (Consistency::Strong | Consistency::Local, LogoutAck::Geo | LogoutAck::Users) => return None,
             (Consistency::Strong | Consistency::Local, LogoutAck::Local) => {
                 ("`logout_ack = local`", "--logout-ack geo")
             }
-            (Consistency::Bounded, LogoutAck::Geo) => ("`consistency = bounded`", "--consistency strong"),
+            (Consistency::Bounded, LogoutAck::Geo | LogoutAck::Users) => {
+                ("`consistency = bounded`", "--consistency strong")
+            }
             (Consistency::Bounded, LogoutAck::Local) => {
                 ("`consistency = bounded` and `logout_ack = local`", "--consistency strong --logout-ack geo")
             }

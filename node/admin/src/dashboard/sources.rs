@@ -125,6 +125,7 @@ impl Watcher {
             failed: (failed > 0).then(|| symptoms.failed(failed, |region| self.node.region_name(region))),
             guesses: self.node.gate.guesses(),
             cross_slot_script: symptoms.cross_slot_script(),
+            dropped_logins: symptoms.repeatedly_dropped_logins(&region),
             refused_save: symptoms.refused_save(&region),
             region_waits_per_s: self.rates.lock().region_waits(),
         };

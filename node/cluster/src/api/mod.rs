@@ -6,11 +6,11 @@
 
 pub(crate) mod bulk;
 pub mod clear;
-mod cutoffs;
 mod horizon;
 pub(crate) mod listings;
 mod moves;
 pub(crate) mod namespace_scope;
+mod other_devices;
 pub mod passwords;
 pub(crate) mod recent_changes;
 pub(crate) mod revocation_epochs;

@@ -140,6 +140,10 @@ async fn check_sample(backend: &dyn Backend, namespace: &Namespace, states_users
             (backend.region().slots.run_of(from.slot), if listed < FIRST_PAGE { FIRST_PAGE } else { PAGE });
         let scanned = asking::scan_run(backend, run, (id, Filter::default()), from, count).await?;
         let Some((lines, after)) = scanned else { continue };
+        // Before format 15, no label tells of these.
+        if lines.iter().any(|line| namespace.policy.is_session(&line.id) && formats::is_reloaded(&line.id)) {
+            return refusal(namespace, Cause::Reloaded, None).map_or(Ok(()), Err);
+        }
         if lines.iter().any(shows_users) {
             return Ok(());
         }

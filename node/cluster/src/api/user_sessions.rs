@@ -2,13 +2,9 @@
 //!
 //! A listing uses this region's replicas, and asks only other residency areas. Ending sessions asks every primary, because it must
 //! not miss a login that has not replicated yet. Each session then ends by an ordinary delete, which is confirmed like any logout.
-//! A cutoff (`super::cutoffs`) ends those that no primary knows of.
+//! A cutoff (`super::other_devices`) ends those that no primary knows of.
 
-use super::{
-    Api, Horizon, NamespaceScope,
-    cutoffs::{self, OtherSessions},
-    user_lookup,
-};
+use super::{Api, Horizon, NamespaceScope, other_devices::OtherSessions, user_lookup};
 use crate::backend::{
     Backend, USER_SESSIONS_SINCE, Unavailable, region_name,
     user_sessions::{Survey, keep_latest_copies, survey},
@@ -16,21 +12,27 @@ use crate::backend::{
 use sojourn_core::{
     Command, Key, NamespaceId, Op, Outcome, Refusal, RegionId, Rules,
     lease::RECONNECT_WAIT_MS,
-    logins::{Selection, sort_newest_first},
+    logins::{EndCause, Selection, sort_newest_first},
     migration::Phase,
     query::Line,
 };
 use sojourn_proto::sessions::{
     Failure,
-    users::{EndUserSessions, ListUserSessions, user_session},
+    users::{EndUserSessions, GetEndCause, ListUserSessions, user_session},
     v1,
 };
 use std::{collections::BTreeSet, time::Duration};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    sync::OnceCell,
+    time::{Instant, sleep, timeout},
+};
 
 /// Until when attempts are repeated while a region fails over, and the pause between them.
 const RETRY_FOR: Duration = Duration::from_millis(RECONNECT_WAIT_MS);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// After how long without an answer this region may be partitioned.
+const PARTITIONED_AFTER: Duration = Duration::from_secs(1);
 
 /// How many sessions are deleted by one batch of writes.
 const DELETES_MAX: usize = 256;
@@ -48,11 +50,11 @@ pub fn check_supported(backend: &dyn Backend) -> Result<(), Unavailable> {
     )))
 }
 
-/// Checks that the index has all of a namespace's sessions, and returns the rules for ending them.
+/// Checks that the index has all of a namespace's sessions, and returns the rules for ending them for this cause.
 ///
 /// # Errors
 /// As [`check_supported`], or a migration's old store still answers.
-pub fn check_indexed(backend: &dyn Backend, namespace: NamespaceId) -> Result<Rules, Unavailable> {
+pub fn check_indexed(backend: &dyn Backend, namespace: NamespaceId, cause: EndCause) -> Result<Rules, Unavailable> {
     check_supported(backend)?;
     let region = backend.region();
     let policy = &region.namespaces.get(&namespace).ok_or(Unavailable::Loading)?.policy;
@@ -61,7 +63,7 @@ pub fn check_indexed(backend: &dyn Backend, namespace: NamespaceId) -> Result<Ru
                       complete the migration, or revoke all of the user's sessions";
         return Err(Unavailable::Refused(reason.to_owned()));
     }
-    Ok(policy.logout_rules())
+    Ok(policy.logout_rules(cause))
 }
 
 /// The name of a session's home region.
@@ -75,7 +77,7 @@ pub fn home_name(backend: &dyn Backend, home: RegionId) -> String {
 /// # Errors
 /// As [`check_indexed`], or a shard or another area does not answer.
 pub async fn list(backend: &dyn Backend, namespace: NamespaceId, user: &[u8]) -> Result<Vec<Line>, Unavailable> {
-    check_indexed(backend, namespace)?;
+    check_indexed(backend, namespace, EndCause::Logout)?;
     let deadline = Instant::now() + RETRY_FOR;
     loop {
         let horizon = Horizon::of(backend, namespace);
@@ -111,12 +113,12 @@ pub async fn end(
     user: &[u8],
     selection: &Selection,
 ) -> Result<Ended, Unavailable> {
-    let (rules, began) = (check_indexed(backend, namespace)?, Instant::now());
+    let (rules, began) = (check_indexed(backend, namespace, EndCause::Logout)?, Instant::now());
     let deadline = began + RETRY_FOR;
     let mut deleting = Box::pin(find_and_delete(backend, (namespace, rules), user, selection, deadline));
     let Selection::Except(spared) = selection else { return deleting.await };
-    let others = OtherSessions { backend, namespace, rules, user, spared, began };
-    let (deleted, cut_off) = match timeout(cutoffs::MARGIN, &mut deleting).await {
+    let others = OtherSessions { backend, namespace, rules, user, spared, began, epoch: OnceCell::new() };
+    let (deleted, cut_off) = match timeout(PARTITIONED_AFTER, &mut deleting).await {
         Ok(deleted) => (deleted, Ok(0)),
         // This region may be partitioned. Then the request fails, but takes effect like a delete: here now, and elsewhere later.
         Err(_elapsed) => tokio::join!(deleting, others.cut_off_here()),
@@ -142,10 +144,11 @@ async fn find_and_delete(
     let mut asks_all = !is_one;
     loop {
         let Survey { current, replicas, failure } = survey(backend, (namespace, user), move |_| asks_all).await;
-        for Line { id, .. } in current.into_iter().chain(replicas) {
+        let lines = Vec::from_iter(current.into_iter().chain(replicas));
+        for line in &lines {
             ended.has_sessions = true;
-            if selection.includes(&id) && seen.insert(id.clone()) {
-                pending.extend(Key::new(namespace, &id));
+            if selection.includes(line) && seen.insert(line.id.clone()) {
+                pending.extend(Key::new(namespace, &line.id));
             }
         }
         if !asks_all && seen.is_empty() {
@@ -162,9 +165,24 @@ async fn find_and_delete(
                 pause_or_fail(Unavailable::in_use(backend.region().region, backend.world().as_deref()), deadline)
                     .await?;
             }
+            None if matches!(selection, Selection::Label { .. }) => {
+                return check_labels_known(backend, namespace, &lines).map(|()| ended);
+            }
             None => return Ok(ended),
         }
     }
+}
+
+/// With `abroad = refuse`, other areas report a user's sessions without their labels.
+fn check_labels_known(backend: &dyn Backend, namespace: NamespaceId, lines: &[Line]) -> Result<(), Unavailable> {
+    let hides_labels = backend.region().namespaces.get(&namespace).is_some_and(|it| it.policy.refuses_abroad());
+    let Some(horizon) = Horizon::of(backend, namespace).filter(|_| hides_labels) else { return Ok(()) };
+    let Some(abroad) = lines.iter().find(|line| !horizon.includes(line.view.home)) else { return Ok(()) };
+    let home = home_name(backend, abroad.view.home);
+    Err(Unavailable::Refused(format!(
+        "the user also has sessions in {home}, whose labels stay in that area (`abroad = refuse`): those in this area have ended; \
+         send the request to {home} too, or revoke the user"
+    )))
 }
 
 /// Deletes sessions. Returns how many lived, and the error for those that it leaves in `keys`.
@@ -228,9 +246,22 @@ impl Api {
     ) -> Result<v1::EndUserSessionsResponse, Failure> {
         let Ended { count, has_sessions } = end(&*self.backend, scope.id(), &call.user, &call.selection).await?;
         // A handle comes from a listing, so its session has a known user.
-        if !has_sessions || matches!(call.selection, Selection::Except(_)) {
+        if !has_sessions || !matches!(call.selection, Selection::Handle(_)) {
             user_lookup::check_for(&*self.backend, scope.id(), has_sessions, true).await?;
         }
         Ok(v1::EndUserSessionsResponse { ended: count })
+    }
+
+    /// Why a session has ended, if this region has its tombstone.
+    ///
+    /// # Errors
+    /// The id is not valid in the namespace.
+    pub async fn get_end_cause(
+        &self,
+        scope: &NamespaceScope<'_>,
+        call: GetEndCause,
+    ) -> Result<v1::GetEndCauseResponse, Failure> {
+        let (key, _) = scope.key(&call.id)?;
+        Ok(self.backend.end_cause(key).await.into())
     }
 }

@@ -4,7 +4,6 @@ pub mod admit;
 pub mod asking;
 pub mod bulk;
 pub mod caller;
-pub mod end_cause;
 pub mod formats;
 pub mod json;
 pub mod moving;
@@ -20,7 +19,6 @@ use admit::Admission;
 use asking::{as_session, as_usage};
 use bulk::{BulkOperation, BulkOutcome};
 use caller::Caller;
-use end_cause::EndCause;
 use futures::future::{BoxFuture, FutureExt};
 use pauses::Pauses;
 use sojourn_consensus::shard::Notice;
@@ -30,6 +28,7 @@ use sojourn_core::{
     admission::Presence,
     control::ControlState,
     lease::Connectivity,
+    logins::EndCause,
     query::{Filter, Line},
     region::{Member, RegionCommand, RegionOutcome, RegionState},
     state::Usage,

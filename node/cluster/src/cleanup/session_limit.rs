@@ -1,8 +1,9 @@
-//! Ends the oldest sessions of users who exceed `max_sessions_per_user`.
+//! Ends the excess sessions of users who exceed `max_sessions_per_user`.
 //!
 //! A login does not wait for this. The leader of each shard that stores it, in every region, checks its user a moment later. So
 //! concurrent logins in different regions are caught once they have replicated. All regions sort sessions alike, and count only
-//! those that their primaries confirm: concurrent checks end the same sessions, and a stale replica causes no logout.
+//! those that their primaries confirm: concurrent checks end the same sessions, and a stale replica causes no logout. The
+//! exception is the least recently used session, if it is used between two concurrent checks: then the next one ends as well.
 
 use crate::{
     api::{Horizon, user_sessions},
@@ -17,7 +18,7 @@ use futures::{StreamExt, stream};
 use sojourn_consensus::shard::Notice;
 use sojourn_core::{
     Answer, Key, NamespaceId, Query, ShardId,
-    logins::{login_time, sort_newest_first, user_of},
+    logins::{EndCause, excess_sessions, login_time, user_of},
     query::{Cursor, Filter, PAGE_COUNT_MAX},
 };
 use std::{
@@ -200,10 +201,11 @@ async fn check_all(store: &Store, users: Vec<User>) -> Vec<(User, Duration)> {
 /// Ends a user's excess sessions. Returns false if some were too new to count, or were moving.
 async fn check(store: &Store, namespace: NamespaceId, user: &[u8]) -> Result<bool, Unavailable> {
     let Some(limit) = limit_of(store, namespace).and_then(|limit| usize::try_from(limit).ok()) else { return Ok(true) };
-    if store.region().namespaces.get(&namespace).is_some_and(|known| formats::is_guest(&known.policy, user)) {
-        return Ok(true);
-    }
-    let rules = user_sessions::check_indexed(store, namespace)?;
+    let eviction = match store.region().namespaces.get(&namespace) {
+        Some(known) if !formats::is_guest(&known.policy, user) => known.policy.login_limits.eviction,
+        _ => return Ok(true),
+    };
+    let rules = user_sessions::check_indexed(store, namespace, EndCause::Limit)?;
     if Horizon::of(store, namespace).is_none() && in_this_region(store, namespace, user).await?.len() <= limit {
         return Ok(true);
     }
@@ -211,8 +213,9 @@ async fn check(store: &Store, namespace: NamespaceId, user: &[u8]) -> Result<boo
     let Survey { mut current, replicas, failure } = survey(store, (namespace, user), |_| true).await;
     let known = BTreeSet::from_iter(current.iter().chain(&replicas).map(|line| &line.id)).len();
     current.retain(|line| line.view.login_time() <= settled_until);
-    sort_newest_first(&mut current);
-    let mut excess = Vec::from_iter(current.iter().skip(limit).filter_map(|line| Key::new(namespace, &line.id).ok()));
+    let is_settled = known <= limit.max(current.len());
+    let excess = excess_sessions(current, limit, eviction);
+    let mut excess = Vec::from_iter(excess.iter().filter_map(|line| Key::new(namespace, &line.id).ok()));
     let (_, undeleted) = user_sessions::delete(store, rules, &mut excess).await;
-    undeleted.or(failure).map_or(Ok(known <= limit.max(current.len())), Err)
+    undeleted.or(failure).map_or(Ok(is_settled), Err)
 }

@@ -21,7 +21,7 @@ use crate::{
 use futures::future::{join_all, try_join_all};
 use sojourn_core::{
     Command, Fields, Key, Kind, NamespaceId, Op, Owner, Projection, Query, RegionId, Slot,
-    logins::{Mark, Unreadable},
+    logins::Unreadable,
     minted_ids::{self, Provenance},
     policy::{FieldsFormat, Policy},
     query::{Filter, Line},
@@ -184,6 +184,7 @@ impl UserIndex {
         let fields = Pipeline::new(self.codec.clone()).opened(&key, view.kind, view.fields)?;
         let old = *view.owner.unwrap_or_default();
         let mut owner = corrected(policy, key.id(), (view.kind, &fields), &old);
+        formats::fit_to_format(&mut owner, store.written_format());
         if owner == old || owner.user == old.user && store.written_format() < UNREADABLE_SINCE {
             return Ok(false);
         }
@@ -210,7 +211,7 @@ fn corrected(policy: &Policy, id: &[u8], (kind, fields): (Kind, &Fields), old: &
     let was_read = || {
         let any_key = Policy { session_keys: SessionKeys::default(), ..policy.clone() };
         let is_in_hash = || formats::owner_of(&any_key, id, kind, fields).is_some_and(|it| it.user == old.user);
-        Mark::Named.of(old).is_none() && (kind == Kind::String || is_in_hash())
+        old.login.named_at.is_none() && (kind == Kind::String || is_in_hash())
     };
     let is_outdated = !policy.is_session(id) || unreadable == Some(Unreadable::User);
     let mut owner = match found.user {

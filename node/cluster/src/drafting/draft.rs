@@ -157,6 +157,7 @@ fn record(view: View, region: RegionId, now: Stamp) -> Record {
         idle_timeout_ms,
         idle_deadline: idle_deadline.max(later),
         absolute_deadline: absolute_deadline.max(later),
+        ban: None,
         owner,
         body: Body::Hot(fields),
     }

@@ -20,6 +20,7 @@ use crate::{
         directory::{Neighbour, RegionDirectory},
         region_client::RegionClient,
     },
+    status::RegionClockCheck,
 };
 use futures::future::BoxFuture;
 use sojourn_consensus::{
@@ -170,6 +171,7 @@ impl WorldConnector {
             node.eraser().start(&controllers, Some(collector.clone()));
             controllers.spawn(collector);
             controllers.spawn(FormerOrigins(store.clone()));
+            controllers.spawn(RegionClockCheck { host: host.clone(), reporter: reporter.clone() });
             controllers.spawn(RevocationSync(store.clone()));
             controllers.spawn(NamespaceSync::new(store.clone(), control));
             discovery.start(&controllers);

@@ -1,8 +1,7 @@
 //! Finds out why a session has ended, as far as one of this region's replicas knows.
 
-use crate::{backend::end_cause::EndCause, host::Host, rpc::local};
-use sojourn_consensus::shard::{End, Ending};
-use sojourn_core::{Key, Life, Record, Stamp, placement::GroupName};
+use crate::{host::Host, rpc::local};
+use sojourn_core::{Key, logins::EndCause, placement::GroupName};
 use std::time::Duration;
 
 /// How long another node may take to answer.
@@ -13,28 +12,15 @@ pub(super) async fn find(host: &Host, key: &Key) -> Option<EndCause> {
     let region = host.agreed()?;
     let shard = region.slots.shard(key.slot());
     if let Some(held) = host.shards.get(shard) {
-        let sessions = held.group.machine();
-        let record = sessions.record(key).filter(|record| record.life != Life::Live)?;
-        return cause_of(record.life.get(), record.idle_deadline, sessions.ending(key));
+        let record = held.group.machine().record(key)?;
+        return EndCause::of(record.life.get(), record.idle_deadline, record.owner.as_deref());
     }
     for node in region.placement.get(&GroupName::Shard(shard))?.clone() {
         let answer = host.peers.call(local::SESSION_TRACE, node, &(shard, key.clone()), ANSWER_TIMEOUT).await;
         if let Ok(Some(replica)) = answer {
             let known = replica.known?;
-            return cause_of(known.life, known.view.idle_deadline, replica.ending);
+            return EndCause::of(known.life, known.view.idle_deadline, known.view.owner.as_deref());
         }
     }
     None
-}
-
-fn cause_of(life: Life, idle_deadline: Stamp, ending: Option<Ending>) -> Option<EndCause> {
-    let Life::Dead { at, expired, .. } = life else { return None };
-    // An earlier session may have had the same id.
-    let is_revoked = ending.is_some_and(|ending| ending.how == End::Revoked && ending.at >= at);
-    Some(match (expired, idle_deadline, is_revoked) {
-        (true, ..) => EndCause::Expired,
-        (false, Record::RENAMED, _) => EndCause::Renamed,
-        (false, _, true) => EndCause::Revoked,
-        (false, _, false) => EndCause::Deleted,
-    })
 }

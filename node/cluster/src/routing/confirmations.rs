@@ -2,6 +2,7 @@
 //! is written or shown.
 
 use super::{LeaderView, waits::WaitReason};
+use crate::backend::user_sessions::{UNREADABLE_SINCE, is_indexed};
 use crate::shards::{
     Shard,
     geo_acks::{RequiredAcks, WAIT_MAX, while_leading},
@@ -85,7 +86,13 @@ impl LeaderView<'_> {
                 let after = self.state(|state| state.record(key).filter(|record| state.orders(key, record)));
                 let Some(after) = after.filter(|_| *op != Op::LogoutVersion) else { return };
                 let records = (before.get(key).map(|record| &**record), &*after);
-                let wanted = logouts.classify(self.router.here, (key, op, &command.rules), records, index);
+                let is_anonymous = *op == Op::Destroy
+                    && self.confirms_only_users(key)
+                    && records.0.is_some_and(|before| logouts.ends_no_login(key, before, &after));
+                let wanted = match is_anonymous {
+                    true => logouts.earlier_logout(key),
+                    false => logouts.classify(self.router.here, (key, op, &command.rules), records, index),
+                };
                 let of_retry =
                     || logouts.classify_retry(key, op, self.now).filter(|_| retries.contains(&command.request));
                 let wanted = wanted.or_else(of_retry);
@@ -172,6 +179,12 @@ impl LeaderView<'_> {
 
     pub(super) fn confirms_logouts(&self, key: &Key) -> bool {
         self.region.namespaces.get(&key.namespace()).is_some_and(|namespace| namespace.policy.confirms_logouts())
+    }
+
+    /// Until its sessions are indexed by its settings, one without a user may just not have been read.
+    fn confirms_only_users(&self, key: &Key) -> bool {
+        self.region.namespaces.get(&key.namespace()).is_some_and(|it| it.policy.confirms_only_users(key.id()))
+            && is_indexed(&self.region, UNREADABLE_SINCE, key.namespace())
     }
 
     /// Without automatic failover, a region has to keep serving while it is partitioned.

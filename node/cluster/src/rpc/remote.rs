@@ -144,3 +144,6 @@ pub const ERASURE_PROGRESS: Call<Versioned<(NamespaceId, Box<[u8]>)>, Fallible<E
 
 /// How many sessions of each namespace have their home in the called region.
 pub const HOME_SESSIONS: Call<Empty, Versioned<Option<BTreeMap<NamespaceId, u64>>>> = Call::new(102).since(14);
+
+/// The time of the node that answers.
+pub const TIME: Call<Empty, Versioned<Stamp>> = Call::new(111).since(15);

@@ -1,9 +1,11 @@
 //! The status and the activity of a region, for its operators. Every node reports what it sees, and the node that was
 //! asked combines the reports.
 
+mod region_clocks;
 mod reporter;
 mod stop_intent;
 
+pub(crate) use region_clocks::RegionClockCheck;
 pub use reporter::Reporter;
 
 use crate::rpc::messages::status::NodeStatus;
@@ -37,6 +39,8 @@ pub struct RegionStatus {
     pub advice: Option<Advice>,
     /// Whether slots do not move for now, because not every region of the world acts for itself.
     pub slots_wait: bool,
+    /// By name, at least how far the time of each other region that answers is ahead of this node's.
+    pub region_clocks_ahead_ms: BTreeMap<String, i64>,
 }
 
 /// One member.

@@ -50,6 +50,7 @@ pub struct Reporter {
     repaired: Arc<AtomicU64>,
     collections: Arc<CollectionCounts>,
     pub(crate) load: Mutex<Load>,
+    pub(super) region_clocks_ahead_ms: Mutex<BTreeMap<String, i64>>,
     /// Whether the configuration has `world.secret_before`.
     pub(crate) has_secret_before: AtomicBool,
 }
@@ -72,6 +73,7 @@ impl Reporter {
             repaired,
             collections,
             load,
+            region_clocks_ahead_ms: Mutex::default(),
             has_secret_before,
         }
     }
@@ -86,6 +88,7 @@ impl Reporter {
 
     pub(crate) fn serve_remote(self: &Arc<Self>, handlers: &mut Handlers) {
         handlers.spawn(remote::ACTIVITY, self, |reporter, ()| async move { Ok(reporter.region_activity().await) });
+        handlers.spawn(remote::TIME, self, |reporter, ()| async move { Ok(reporter.host.now_ms()) });
     }
 
     /// Shows `intent` in this node's status for `ttl`.
@@ -131,7 +134,8 @@ impl Reporter {
         let advice = leader.and_then(|leader| nodes.get(&leader)?.as_ref()?.advice);
         let (this_node, members) = (self.host.options.node, members.collect());
         let slots_wait = !self.host.is_world_settled();
-        RegionStatus { this_node, members, groups, advice, slots_wait, region: region.clone() }
+        let region_clocks_ahead_ms = self.region_clocks_ahead_ms.lock().clone();
+        RegionStatus { this_node, members, groups, advice, slots_wait, region_clocks_ahead_ms, region: region.clone() }
     }
 
     /// Names who counts what this node does. Called once.

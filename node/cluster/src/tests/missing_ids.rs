@@ -131,6 +131,7 @@ async fn replicate(world: &World, life: Life) {
         idle_timeout_ms: 0,
         idle_deadline: NEVER,
         absolute_deadline: NEVER,
+        ban: None,
         owner: None,
         body: Body::Hot(Fields::new()),
     };

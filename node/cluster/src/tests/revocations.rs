@@ -56,7 +56,7 @@ fn rules() -> Rules {
 }
 
 pub(super) async fn login(world: &World, number: u64, user: &[u8]) {
-    let owner = Some(Box::new(Owner { user: user.into(), revocation_epoch: 0, labels: BTreeMap::new() }));
+    let owner = Some(Box::new(Owner { user: user.into(), revocation_epoch: 0, ..Owner::default() }));
     let fields = Fields::new();
     let op = Op::Create { kind: Kind::Hash, fields, expiry: Expiry::Default, absolute_deadline: None, owner };
     let created = world.node(1).store.write_one(Command::internal(key(number), op)).await;

@@ -6,7 +6,7 @@ use crate::{
     command::MoveStep,
     expiry::Times,
     key_leases::{KEYS_MAX, Tenure},
-    logins::{Mark, user_of},
+    logins::{Login, Unreadable, user_of},
     policy::EXACT_LIFETIME_MS_MAX,
 };
 use std::collections::BTreeMap;
@@ -115,11 +115,33 @@ impl Logouts {
         }
         let was_logged_out = || {
             let is_recent = after.written < before.written.saturating_add(EXACT_LIFETIME_MS_MAX);
-            is_recent && user_of(after.owner.as_deref()).is_none() && Mark::Login.on(after).is_some()
+            is_recent && user_of(after.owner.as_deref()).is_none() && after.login().logged_in_at.is_some()
         };
         let may_repeat_inherited =
             before.written <= self.since && (before.is_brief() && sets_deadline(op) || was_logged_out());
         earlier.or(may_repeat_inherited.then_some(Confirmation::LastChange))
+    }
+
+    /// Whether a delete that has turned `before` into the tombstone `after` has logged nobody out. Ask only where
+    /// [`Policy::confirms_only_users`](crate::policy::Policy::confirms_only_users), and then wait for [`Self::earlier_logout`].
+    pub fn ends_no_login(&self, key: &Key, before: &Record, after: &Record) -> bool {
+        // Without an owner, the value was not read.
+        let is_anonymous = before.owner.as_deref().is_some_and(|it| it.user.is_empty() && Unreadable::of(it).is_none());
+        if !is_anonymous || after.life == Life::Live {
+            return false;
+        }
+        // `before` lacks the writes that were in flight. A login among them shows in the ban, or as a gap between the versions.
+        let Login { logged_in_at, anonymous_until, .. } = before.login();
+        if logged_in_at.is_none() && anonymous_until.is_none() && after.ban.is_none() {
+            return true;
+        }
+        after.version.sequence == before.version.sequence + 1 && self.earlier_logout(key).is_some()
+    }
+
+    /// The last logout under a key, as far as it is known. Passport removes the user before it deletes the session.
+    pub fn earlier_logout(&self, key: &Key) -> Option<Confirmation> {
+        let known = [&self.shortened, &self.ended].into_iter().filter_map(|logouts| logouts.get(key));
+        known.map(|(index, _)| *index).max().map(Confirmation::Entry)
     }
 
     /// What must be confirmed before a retry of `op` is answered from the deduplication table. The key may have been used again
@@ -146,7 +168,7 @@ pub fn may_log_out(op: &Op, rules: &Rules, record: &Record, now: Stamp) -> bool 
         _ if record.life != Life::Live => op.deletes(),
         Op::Rename { .. } | Op::Login { .. } | Op::NameUser { .. } => true,
         Op::Set { owner, .. } | Op::Put { owner: owner @ Some(_), .. } | Op::Patch { owner: owner @ Some(_), .. }
-            if loses_user(record, user_of(owner.as_deref())) && Mark::Named.on(record).is_none() =>
+            if loses_user(record, user_of(owner.as_deref())) && record.login().named_at.is_none() =>
         {
             true
         }
@@ -211,7 +233,12 @@ fn shortens(before: &Record, after: &Times, rules: &Rules, now: Stamp) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Command, Condition, Expiry, Fields, NamespaceId, Owner, State, command::ExpireCondition};
+    use crate::{
+        Command, Condition, Expiry, Fields, NamespaceId, Owner, State,
+        command::ExpireCondition,
+        policy::{AfterDestroy, Policy},
+    };
+    use std::sync::Arc;
 
     const HERE: RegionId = RegionId(0);
 
@@ -310,6 +337,40 @@ mod tests {
         assert_eq!(confirmations(10, 1, &["ann", "bob"].map(save)), [None, Some(Confirmation::Entry(2))]);
         let name = Op::NameUser { user: (*b"ann").into(), labels: Fields::new() };
         assert_eq!(confirmations(10, 1, &[save(""), name, save("")]), [None, Some(Confirmation::Entry(2)), None]);
+    }
+
+    /// Saves a session with these users in turn, and deletes it. Returns what the delete waits for, unless it is a logout itself.
+    /// The leader has proposed it while the last `in_flight` saves were not applied.
+    fn wait_of_delete(users: &[&str], in_flight: usize, term: u64) -> Option<Option<Confirmation>> {
+        let (mut state, mut logouts, key) = (State::new(HERE, 1), Logouts::default(), key("s"));
+        let policy = Policy { after_destroy: AfterDestroy::Anonymous, ..Policy::default() };
+        let (rules, mut versions) = (policy.rules(false), Vec::<Arc<Record>>::new());
+        logouts.observe(Tenure { term: 1, slots_changed: 0 }, 0);
+        for (index, user) in (1..).zip(users) {
+            let mut owner = Owner { user: user.replace('?', "").into_bytes().into(), ..Owner::default() };
+            Unreadable::set((*user == "?").then_some(Unreadable::Value), &mut owner);
+            let (expiry, owner) = (after(3_600), Some(Box::new(owner)));
+            let op = Op::Set { value: Box::default(), expiry, condition: Condition::Always, get: false, owner };
+            state.apply(index, Command::new(key.clone(), rules, op.clone()), &mut Vec::new());
+            let saved = state.record(&key).expect("saved");
+            logouts.classify(HERE, (&key, &op, &rules), (versions.last().map(|it| &**it), &saved), Some(index));
+            versions.push(saved);
+        }
+        logouts.observe(Tenure { term, slots_changed: 0 }, 9);
+        state.apply(9, Command::new(key.clone(), rules, Op::Destroy), &mut Vec::new());
+        let (before, tombstone) = (&versions[users.len() - 1 - in_flight], state.record(&key).expect("a tombstone"));
+        logouts.ends_no_login(&key, before, &tombstone).then(|| logouts.earlier_logout(&key))
+    }
+
+    #[test]
+    fn deleting_an_anonymous_session_waits_only_for_the_logout_before_it() {
+        assert_eq!(wait_of_delete(&["", ""], 0, 2), Some(None));
+        assert_eq!(wait_of_delete(&["ann", ""], 0, 1), Some(Some(Confirmation::Entry(2))));
+        assert_eq!(wait_of_delete(&["ann"], 0, 1), None);
+        assert_eq!(wait_of_delete(&["?"], 0, 1), None, "it may have a user");
+        assert_eq!(wait_of_delete(&["ann", ""], 0, 2), None, "the next leader does not know that logout");
+        assert_eq!(wait_of_delete(&["", "ann"], 1, 1), None, "a login was in flight");
+        assert_eq!(wait_of_delete(&["ann", "", "ann"], 1, 1), None, "a second login was in flight");
     }
 
     #[test]

@@ -4,18 +4,15 @@
 //! place.
 
 use super::{
-    Edited, Edition, Effect, Ended, Event, SESSION_BYTES_MAX, State,
-    bans::{Ban, LOGIN_BAN_MS},
-    dirty_records::Part,
-    edits, list_place,
-    region_return::Terms,
+    Edited, Edition, Effect, Ended, Event, SESSION_BYTES_MAX, State, bans::LOGIN_BAN_MS, dirty_records::Part, edits,
+    list_place, region_return::Terms,
 };
 use crate::{
     Bug,
     command::{Expiry, Op, Outcome, Refusal, Rules},
     expiry::Times,
-    ids::{Key, RegionId, Stamp},
-    logins::{Mark, user_of},
+    ids::{Key, NEVER, RegionId, Stamp},
+    logins::{Ban, user_of},
     migration::NOTES,
     operations::Family,
     policy::TOMBSTONE_MS_MIN,
@@ -229,8 +226,8 @@ impl ApplyContext<'_> {
         // Until other regions learn of the end, they may extend the deadline of a foreign id by up to this much.
         let moved_ms = if rules.absolute_moves { rules.absolute_ms } else { 0 };
         let absolute_deadline = match ban {
-            Some(ban) => ban.as_deadline(),
-            None if self.state.edition >= Edition::Format14 && Mark::Created.on(&old).is_some() => {
+            Some(_) => NEVER,
+            None if self.state.edition >= Edition::Format14 && old.login().created_at.is_some() => {
                 old.absolute_deadline
             }
             None => old.absolute_deadline.max(self.stamp.saturating_add(moved_ms)),
@@ -240,8 +237,8 @@ impl ApplyContext<'_> {
             Ending::Expired => (old.incarnation, old.idle_deadline, None),
             Ending::Emptied => (old.incarnation, Record::EMPTIED, None),
             Ending::Deleted if old.is_emptied() => (destroyed, self.stamp, None),
-            Ending::Deleted => (destroyed, old.idle_deadline, None),
-            Ending::RenamedTo(to) => (destroyed, Record::RENAMED, self.link_to(&old, to)),
+            Ending::Deleted => (destroyed, old.idle_deadline, self.note_of_cause(key, &old)),
+            Ending::RenamedTo(to) => (destroyed, Record::RENAMED, self.link_to(key, &old, to)),
         };
         let ended = Record {
             incarnation,
@@ -250,6 +247,7 @@ impl ApplyContext<'_> {
             written: self.stamp,
             idle_deadline,
             absolute_deadline,
+            ban: ban.or(old.ban),
             owner,
             ..old.with_body(Body::Hot(Fields::new()))
         };
@@ -351,7 +349,11 @@ impl ApplyContext<'_> {
         let incarnation = self.next_incarnation(key);
         let version = self.next_version(key, home, old.unwrap_or_default());
         self.announce_new_home(key, home);
-        Ok(self.place(key, self.marked(ended, self.live_record(incarnation, version, home, contents, times)), event))
+        Ok(self.place(
+            key,
+            self.with_login(key, ended, self.live_record(incarnation, version, home, contents, times)),
+            event,
+        ))
     }
 
     /// The record of a live session that is written now.
@@ -373,6 +375,7 @@ impl ApplyContext<'_> {
             idle_timeout_ms: times.idle_timeout_ms,
             idle_deadline: times.idle_deadline,
             absolute_deadline: times.absolute_deadline,
+            ban: None,
             owner: contents.owner,
             body: Body::Hot(contents.fields),
         }
@@ -425,7 +428,7 @@ impl ApplyContext<'_> {
         let version = self.next_version(key, old.home, old.version);
         self.place(
             key,
-            self.marked(Some(old), self.live_record(old.incarnation, version, old.home, contents, times)),
+            self.with_login(key, Some(old), self.live_record(old.incarnation, version, old.home, contents, times)),
             event,
         )
     }
@@ -433,7 +436,7 @@ impl ApplyContext<'_> {
     /// Changes the times of a live session. They are part of the body, so this creates a new version.
     pub fn retime(&mut self, key: &Key, old: &Record, times: Times, event: Event) {
         let version = self.next_version(key, old.home, old.version);
-        self.place(key, self.marked(Some(old), self.retimed(old, times, version)), event);
+        self.place(key, self.with_login(key, Some(old), self.retimed(old, times, version)), event);
     }
 
     /// Moves the idle deadline of a live session without a new version.

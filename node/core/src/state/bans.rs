@@ -10,8 +10,8 @@ use super::{Edition, apply_context::ApplyContext};
 use crate::{
     clock::CLOCKS_APART_MS_MAX,
     command::{MintedIds, Refusal, Rules},
-    ids::{Key, NEVER, Stamp},
-    logins::{Mark, user_of},
+    ids::{Key, Stamp},
+    logins::{Ban, Login, user_of},
     policy::TOMBSTONE_MS_MIN,
     session::{Life, Owner, Record},
 };
@@ -19,36 +19,16 @@ use crate::{
 /// How long the id of a user's session stays banned: longer than any request runs.
 pub(super) const LOGIN_BAN_MS: u64 = 60 * 60_000;
 
-/// The writes that may not create a session under an id.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Ban {
-    /// All. The session's user was named by a command, so a late save looks like an anonymous one.
-    All = 1,
-    /// Those that name a user.
-    Logins = 2,
-    /// Plain `SET` and `HSET`, unless they are known to be anonymous. The session had no known user.
-    Saves = 3,
-}
-
 impl Ban {
-    /// The absolute deadline of its tombstone. The stored form of a record has no room for a flag.
-    pub fn as_deadline(self) -> Stamp {
-        NEVER - self as u64
-    }
-
-    pub fn duration_ms(self) -> u64 {
+    pub(super) fn duration_ms(self) -> u64 {
         if self == Self::Saves { TOMBSTONE_MS_MIN } else { LOGIN_BAN_MS }
     }
 
     /// The ban that a record puts on its id at `now`, and when that ends.
-    pub fn of(record: &Record, now: Stamp) -> Option<(Self, Stamp)> {
+    pub(super) fn of(record: &Record, now: Stamp) -> Option<(Self, Stamp)> {
         let (ban, until) = match record.life.get() {
-            Life::Live => (Self::Logins, Mark::AnonymousUntil.on(record)?),
-            Life::Dead { at, .. } => {
-                let mut bans = [Self::All, Self::Logins, Self::Saves].into_iter();
-                let ban = bans.find(|ban| ban.as_deadline() == record.absolute_deadline)?;
-                (ban, at.saturating_add(ban.duration_ms()))
-            }
+            Life::Live => (Self::Logins, record.login().anonymous_until?),
+            Life::Dead { at, .. } => record.ban.map(|ban| (ban, at.saturating_add(ban.duration_ms())))?,
         };
         (now < until).then_some((ban, until))
     }
@@ -65,8 +45,8 @@ pub(super) struct Expired {
 impl ApplyContext<'_> {
     /// Whether a live session has or had a login that late saves must not prolong.
     pub(super) fn has_tracked_login(&self, record: &Record) -> bool {
-        let is_limited = || Mark::Created.on(record).is_some() && user_of(record.owner.as_deref()).is_some();
-        self.state.edition >= Edition::Format14 && (Mark::Login.on(record).is_some() || is_limited())
+        let is_limited = || record.login().created_at.is_some() && user_of(record.owner.as_deref()).is_some();
+        self.state.edition >= Edition::Format14 && (record.login().logged_in_at.is_some() || is_limited())
     }
 
     /// Whether this is the recent tombstone of such a session. It has no labels, but is kept for longer than others.
@@ -79,8 +59,8 @@ impl ApplyContext<'_> {
     /// The session that a save after `known` may resume.
     pub(super) fn expired_before(&self, known: &Record) -> Option<Expired> {
         if !known.is_expiry() {
-            let at = Mark::FormerExpired.on(known).filter(|at| self.stamp < at.saturating_add(LOGIN_BAN_MS))?;
-            return Some(Expired { at, created: Mark::FormerCreated.on(known) });
+            let at = known.login().former_expired_at.filter(|at| self.stamp < at.saturating_add(LOGIN_BAN_MS))?;
+            return Some(Expired { at, created: known.login().former_created_at });
         }
         let lifetime_ms = self.rules.logins.lifetime_ms;
         // Otherwise the deadline may be the one that counts from the last write.
@@ -96,17 +76,17 @@ impl ApplyContext<'_> {
             return None;
         }
         let rules = self.rules_of(key).logins;
-        let is_timed_out = Mark::Created.on(old).is_some() && self.stamp >= old.absolute_deadline
+        let is_timed_out = old.login().created_at.is_some() && self.stamp >= old.absolute_deadline
             || rules.start_of(old).is_some_and(|start| self.stamp >= start.saturating_add(rules.lifetime_ms));
-        if Mark::Named.on(old).is_some() {
+        if old.login().named_at.is_some() {
             // However it ends: a late save would create a session that no revocation finds.
             Some(Ban::All)
-        } else if let Some(user) = user_of(old.owner.as_deref()) {
+        } else if user_of(old.owner.as_deref()).is_some() {
             // A revoked session may be ended by the shard's leader, whose commands do not have the namespace's rules.
-            let is_revoked = Mark::Login.on(old).is_some() && self.state.is_revoked(key, old)
-                || self.state.revocation(key.namespace(), user).is_some_and(|known| known.cutoff.ends(key, old));
+            let is_revoked = old.login().logged_in_at.is_some() && self.state.is_revoked(key, old)
+                || self.state.is_logged_out(key, old);
             (is_timed_out || is_revoked || rules.protects_logouts && !expired).then_some(Ban::Logins)
-        } else if Mark::Login.on(old).is_some() && (is_timed_out || rules.protects_logouts && !expired)
+        } else if old.login().logged_in_at.is_some() && (is_timed_out || rules.protects_logouts && !expired)
             // The tombstone has no room for what this session knew of its predecessor.
             || old.life == Life::Live && self.expired_before(old).is_some()
         {
@@ -144,7 +124,8 @@ impl ApplyContext<'_> {
         if known.as_ref().is_some_and(|known| self.is_banned(to, known, owner.as_deref())) {
             return Err(Refusal::Destroyed);
         }
-        self.inherit_ban(known.as_deref(), &mut owner);
+        let (has_user, login) = (user_of(owner.as_deref()).is_some(), Login::of(owner.as_deref()).clone());
+        self.with_inherited_ban(known.as_deref(), has_user, login).store(&mut owner);
         Ok(owner)
     }
 
@@ -169,7 +150,12 @@ impl ApplyContext<'_> {
             let age_ms = revocation.age_ms(&Rules { absolute_ms, ..self.rules }, self.stamp);
             // A cutoff is dated back by the same margin.
             let cutoff_ms = self.stamp.saturating_sub(revocation.cutoff.of(key)).saturating_sub(CLOCKS_APART_MS_MAX);
-            revocation.epoch() > 0 && age_ms.is_none_or(|age_ms| age_ms <= expired_ms) || cutoff_ms <= expired_ms
+            // A logout epoch is no lower than the time at which it was drawn.
+            let is_logged_out =
+                revocation.logouts.values().any(|it| self.stamp.saturating_sub(it.of(key)) <= expired_ms);
+            revocation.epoch() > 0 && age_ms.is_none_or(|age_ms| age_ms <= expired_ms)
+                || cutoff_ms <= expired_ms
+                || is_logged_out
         })
     }
 

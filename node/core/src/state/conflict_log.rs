@@ -18,7 +18,6 @@ use crate::{
     session::{Fields, Incarnation, Kind, Life, Owner, Record, Version},
 };
 use sha2::{Digest, Sha256};
-use std::collections::BTreeMap;
 
 /// The reserved namespace of the journal.
 pub const JOURNAL: NamespaceId = NamespaceId(u32::MAX);
@@ -69,7 +68,7 @@ impl Side {
     pub(super) fn of(record: &Record) -> Self {
         let Record { incarnation, version, home, kind, written, .. } = *record;
         let fields = ApplyContext::fields(record).ok().cloned();
-        let owner = record.owner.clone().filter(|_| record.renamed_to().is_none());
+        let owner = record.owner.clone().filter(|_| !record.has_end_note());
         Self { incarnation, version, home, kind, life: record.life.get(), written, owner, fields }
     }
 
@@ -208,7 +207,7 @@ impl Side {
         let named = |part: u8, name: &[u8]| -> Box<[u8]> { [&[side, part], name].concat().into() };
         if let Some(owner) = owner {
             pairs.push((named(USER, b""), owner.user.clone()));
-            pairs.extend(owner.labels.iter().map(|(name, value)| (named(LABEL, name), value.clone())));
+            owner.for_each_stored_label(|name, value| pairs.push((named(LABEL, name), value.into())));
         }
         let fields = fields.iter().flat_map(Fields::iter);
         pairs.extend(fields.map(|(name, value)| (named(FIELD, name), value.into())));
@@ -230,8 +229,9 @@ impl Side {
             named.map(|(name, value)| (Box::from(name), Box::from(value)))
         };
         let owner = || {
-            let labels: BTreeMap<Box<[u8]>, Box<[u8]>> = parts(LABEL).collect();
-            Some(Box::new(Owner { user: fields.get(&[side, USER])?.into(), revocation_epoch, labels }))
+            let mut owner = Owner { user: fields.get(&[side, USER])?.into(), revocation_epoch, ..Owner::default() };
+            parts(LABEL).for_each(|(name, value): (Box<[u8]>, Box<[u8]>)| owner.add_stored_label(&name, &value));
+            Some(Box::new(owner))
         };
         Some(Self {
             incarnation: Incarnation { stamp, region: region_id(region)? },

@@ -115,7 +115,8 @@ pub enum Meanwhile {
     Replaced,
     /// The session was destroyed. It neither comes back nor lives under its new id.
     Destroyed,
-    /// The rename is complete, but the other side of a partition has logged the session out under its old id.
+    /// The rename is complete, but the other side of a partition has logged the session out under its old id. Only for
+    /// renames of format 14.
     LoggedOutElsewhere,
 }
 
@@ -197,7 +198,8 @@ impl ApplyContext<'_> {
         if departures.contains_key(key) || departures.len() >= DEPARTURES_MAX {
             return Err(Refusal::Busy);
         }
-        let view = Box::new(View::of(&record, &Projection::Whole, record.idle_deadline)?);
+        let mut view = Box::new(View::of(&record, &Projection::Whole, record.idle_deadline)?);
+        view.owner = self.owner_after_rename(key, &to, &record);
         if !self.state.plants.has(Bug::RenameKeepsBoth) {
             self.end_renamed(key, &to);
         }

@@ -12,7 +12,6 @@ use super::{
 use crate::{
     digest,
     ids::{Key, NEVER, NamespaceId, RegionId, Stamp},
-    logins::is_mark,
     query::Expiring,
     session::{Life, Owner, Record},
 };
@@ -239,8 +238,8 @@ impl Index {
         if !owner.user.is_empty() {
             self.users.insert((namespace, digest::bytes(&owner.user), key.clone()));
         }
-        let labels = owner.labels.iter().filter(|(name, _)| !is_mark(name));
-        let labels = labels.map(|(name, value)| (namespace, name.clone(), value.clone(), key.clone()));
+        self.users.extend(owner.login.origin.map(|origin| (namespace, digest::bytes(&origin.name()), key.clone())));
+        let labels = owner.labels.iter().map(|(name, value)| (namespace, name.clone(), value.clone(), key.clone()));
         self.labels.extend(labels);
     }
 
@@ -248,6 +247,9 @@ impl Index {
         let Some(owner) = owner else { return };
         let namespace = key.namespace();
         self.users.remove(&(namespace, digest::bytes(&owner.user), key.clone()));
+        if let Some(origin) = owner.login.origin {
+            self.users.remove(&(namespace, digest::bytes(&origin.name()), key.clone()));
+        }
         for (name, value) in &owner.labels {
             self.labels.remove(&(namespace, name.clone(), value.clone(), key.clone()));
         }
@@ -258,7 +260,7 @@ impl Index {
         if list == List::Refused { &self.refused } else { &self.dead }
     }
 
-    /// The sessions of the users with this hash in key order, from `from` on.
+    /// The sessions of the users and origins with this hash in key order, from `from` on.
     pub(super) fn user(&self, namespace: NamespaceId, user: u64, from: Key) -> impl Iterator<Item = &Key> + use<'_> {
         let entries = self.users.range((namespace, user, from)..);
         entries.take_while(move |entry| entry.0 == namespace && entry.1 == user).map(|(_, _, key)| key)

@@ -1,16 +1,16 @@
-//! Gives sessions their users, and carries their [marks](crate::logins::Mark) from one version to the next.
+//! Gives sessions their users, and carries their [`Login`] from one version, and one id, to the next.
 
-use super::{Edition, apply_context::ApplyContext, bans::Ban, streams::told_as};
+use super::{Edition, apply_context::ApplyContext, streams::told_as};
 use crate::{
     command::{Outcome, Refusal},
     ids::{Key, NEVER},
-    logins::{Mark, Unreadable, is_mark, user_of},
+    logins::{Ban, Login, Unreadable, user_of},
     session::{Fields, Life, Owner, Record},
 };
 
 impl ApplyContext<'_> {
-    /// `record` with the marks that follow from `known`, the record that it replaces, and within its lifetime.
-    pub(super) fn marked(&self, known: Option<&Record>, mut record: Record) -> Record {
+    /// `record` with the login that follows from `known`, the record that it replaces under `key`, and within its lifetime.
+    pub(super) fn with_login(&self, key: &Key, known: Option<&Record>, mut record: Record) -> Record {
         if self.state.edition < Edition::Format14 {
             return record;
         }
@@ -21,21 +21,25 @@ impl ApplyContext<'_> {
         let is_limited = rules.lifetime_ms > 0 && (self.is_save || user.is_some());
         // A save that spans the idle deadline must not restart the lifetime.
         let resumed = known.filter(|_| is_limited && (user.is_some() || !rules.reads_users));
-        let created = resumed
+        let created_at = resumed
             .and_then(|known| self.expired_before(known)?.created)
-            .or_else(|| Mark::Created.on(old?))
+            .or_else(|| old?.login().created_at)
             .or(is_limited.then_some(record.incarnation.stamp));
         // Passport logs out by saving without the user, and then deleting. That delete has to know of the login.
         let former_login = old.filter(|_| user.is_none() && rules.protects_logouts);
-        let login = same_login.or(former_login).and_then(|old| Mark::Login.on(old)).or_else(|| {
+        let logged_in_at = same_login.or(former_login).and_then(|old| old.login().logged_in_at).or_else(|| {
             (rules.records_logins && user.is_some()).then(|| same_login.map_or(self.stamp, |old| old.incarnation.stamp))
         });
-        let named = same_login.and_then(|old| Mark::Named.on(old));
+        let logout_epochs = match same_login {
+            Some(old) => old.login().logout_epochs.clone(),
+            None => self.state.logout_epochs(key, user).collect(),
+        };
+        let named_at = same_login.and_then(|old| old.login().named_at);
+        let origin = old.and_then(|old| old.login().origin);
 
-        Mark::Created.set(&mut record.owner, created);
-        Mark::Login.set(&mut record.owner, login);
-        Mark::Named.set(&mut record.owner, named);
-        self.inherit_ban(known, &mut record.owner);
+        let login = Login { created_at, logged_in_at, named_at, logout_epochs, origin, ..Login::default() };
+        self.with_inherited_ban(known, user.is_some(), login).store(&mut record.owner);
+        record.owner.iter_mut().for_each(|owner| owner.labels.retain(|name, _| !Login::is_label(name)));
         if let Some(start) = rules.start_of(&record) {
             record.absolute_deadline = record.absolute_deadline.min(start.saturating_add(rules.lifetime_ms));
             if record.idle_deadline != NEVER {
@@ -46,23 +50,56 @@ impl ApplyContext<'_> {
     }
 
     /// Has an anonymous session protect its id as `known`, the record that it replaces, did.
-    pub(super) fn inherit_ban(&self, known: Option<&Record>, owner: &mut Option<Box<Owner>>) {
-        let (rules, known) = (self.rules.logins, known.filter(|_| user_of(owner.as_deref()).is_none()));
+    pub(super) fn with_inherited_ban(&self, known: Option<&Record>, has_user: bool, login: Login) -> Login {
+        let (rules, known) = (self.rules.logins, known.filter(|_| !has_user));
         let ban = known.and_then(|known| Ban::of(known, self.stamp)).filter(|(ban, _)| *ban == Ban::Logins);
         let is_tracked = |known: &&Record| {
             known.life == Life::Live || (rules.protects_logouts || rules.reads_users) && self.had_tracked_login(known)
         };
         let expired = known.filter(is_tracked).and_then(|known| self.expired_before(known));
-        Mark::AnonymousUntil.set(owner, ban.map(|(_, until)| until));
-        Mark::FormerExpired.set(owner, expired.map(|expired| expired.at));
-        Mark::FormerCreated.set(owner, expired.and_then(|expired| expired.created));
+        Login {
+            anonymous_until: ban.map(|(_, until)| until),
+            former_expired_at: expired.map(|expired| expired.at),
+            former_created_at: expired.and_then(|expired| expired.created),
+            ..login
+        }
+    }
+
+    /// The owner of the live session `record` once it is renamed.
+    pub(super) fn owner_after_rename(&self, from: &Key, to: &Key, record: &Record) -> Option<Box<Owner>> {
+        let mut owner = self.owner_of_copy(to, record.owner.clone());
+        if let Some(origin) = self.origin_after_rename(from, record) {
+            owner.get_or_insert_default().login.origin = Some(origin);
+        }
+        owner
+    }
+
+    /// The owner of a copy under `to`, which is a session of its own. A logout that has spared the original did so by its id.
+    pub(super) fn owner_of_copy(&self, to: &Key, owner: Option<Box<Owner>>) -> Option<Box<Owner>> {
+        let mut owner = owner?;
+        owner.login.origin = None;
+        for (region, epoch) in Vec::from_iter(self.state.logout_epochs(to, user_of(Some(&owner)))) {
+            let known = owner.login.logout_epochs.entry(region).or_default();
+            *known = epoch.max(*known);
+        }
+        Some(owner)
+    }
+
+    /// What the tombstone of `old` keeps of the reason for its deletion.
+    pub(super) fn note_of_cause(&self, key: &Key, old: &Record) -> Option<Box<Owner>> {
+        let ended_by = match old.life.get() {
+            _ if self.state.edition < Edition::Format15 => None,
+            Life::Live => self.state.revoked_by(key, old).or(self.command_rules.logins.end_cause),
+            Life::Dead { .. } => old.login().ended_by,
+        };
+        ended_by.map(|_| Box::new(Owner { login: Login { ended_by, ..Login::default() }, ..Owner::default() }))
     }
 
     /// The owner after a save that replaces the whole value. A named user stays, unless the value has another one.
     pub(super) fn owner_after_save(&self, old: Option<&Record>, found: Option<Box<Owner>>) -> Option<Box<Owner>> {
         let named = old.and_then(|old| old.owner.as_ref()).filter(|owner| {
             self.state.edition >= Edition::Format14
-                && Mark::Named.of(owner).is_some()
+                && owner.login.named_at.is_some()
                 && user_of(found.as_deref()).is_none_or(|user| *user == *owner.user)
         });
         let Some(mut owner) = named.cloned() else { return found };
@@ -85,7 +122,7 @@ impl ApplyContext<'_> {
         if let Some(user) = user.filter(|user| *user != owner.user) {
             (owner.revocation_epoch, owner.user) = (self.state.login_epoch(key.namespace(), &user), user);
         }
-        for (name, value) in labels.iter().filter(|(name, _)| !is_mark(name)) {
+        for (name, value) in labels.iter().filter(|(name, _)| !Login::is_label(name)) {
             if value.is_empty() {
                 owner.labels.remove(name);
             } else {
@@ -105,8 +142,8 @@ impl ApplyContext<'_> {
         let version = self.next_version(key, old.home, old.version);
         self.rules.logins.records_logins = true;
         let record = Record { version, written: self.stamp, owner: Some(owner), ..Record::clone(&old) };
-        let mut record = self.marked(Some(&old), record);
-        Mark::Named.set(&mut record.owner, named);
+        let mut record = self.with_login(key, Some(&old), record);
+        record.owner.get_or_insert_default().login.named_at = named;
         self.place(key, record, told_as(&old));
         Ok(Outcome::Count(1))
     }

@@ -1,13 +1,15 @@
 //! Ends a session that one side of a partition has logged out while the other side renamed it.
 //!
-//! The tombstone of a rename names the new id. Reconciliation sees it beside the logout, and leaves a [`Departure`] for the shard's
-//! leader, who ends the session wherever its new id is.
+//! A renamed session and the tombstone of its rename both have its [`Origin`]. Reconciliation sees that tombstone beside the logout,
+//! and [revokes](super::revocations) the origin like a user. That reaches the session under any id, whoever is its primary by then.
+//!
+//! The renames of format 14 name only the new id. For those, reconciliation leaves a [`Departure`] for the shard's leader to follow.
 
 use super::{ANSWER_MS_MAX, Departure, Edition, Meanwhile, apply_context::ApplyContext};
 use crate::{
     command::Outcome,
     ids::{Key, Stamp},
-    logins::user_of,
+    logins::{Login, Origin, user_of},
     session::{Life, Owner, Record},
 };
 
@@ -23,19 +25,34 @@ impl Record {
 }
 
 impl ApplyContext<'_> {
+    /// The origin that a rename gives the session `old`, unless it has one. A lock needs none, nor does a cluster of one region.
+    pub(super) fn origin_after_rename(&self, from: &Key, old: &Record) -> Option<Origin> {
+        let is_needed = self.state.edition >= Edition::Format15 && !self.state.is_alone() && !old.is_brief();
+        old.login().origin.or_else(|| is_needed.then(|| Origin::new(from, old.incarnation)))
+    }
+
     /// What the tombstone of `old` keeps of its rename. Clients must not see it: the old id may be known to an attacker.
-    pub(super) fn link_to(&self, old: &Record, to: &Key) -> Option<Box<Owner>> {
+    pub(super) fn link_to(&self, from: &Key, old: &Record, to: &Key) -> Option<Box<Owner>> {
         (self.state.edition >= Edition::Format14 && !self.state.is_alone() && !old.is_brief()).then(|| {
             let label = NEW_ID[usize::from(user_of(old.owner.as_deref()).is_some())];
-            Box::new(Owner { labels: [(label.into(), to.id().into())].into(), ..Owner::default() })
+            let login = Login { origin: self.origin_after_rename(from, old), ..Login::default() };
+            Box::new(Owner { labels: [(label.into(), to.id().into())].into(), login, ..Owner::default() })
         })
     }
 
     /// Compares a former primary's last record with the one that was written here from `epoch` on.
     pub(super) fn note_renamed_logout(&mut self, key: &Key, mine: &Record, current: &Record, epoch: u32) {
+        if current.version.epoch < epoch {
+            return;
+        }
         for (renamed, other) in [(mine, current), (current, mine)] {
-            if current.version.epoch >= epoch && is_logout_beside(other, renamed) {
-                self.follow_rename(key, renamed);
+            let is_logout = is_logout_beside(other, renamed);
+            match renamed.login().origin.filter(|_| self.state.edition >= Edition::Format15) {
+                Some(origin) if is_logout || has_returned(key, origin, renamed) && has_deleted(other, origin) => {
+                    self.revoke_origin(key.namespace(), origin);
+                }
+                None if is_logout => self.follow_rename(key, renamed),
+                Some(_) | None => {}
             }
         }
     }
@@ -74,4 +91,15 @@ fn is_logout_beside(record: &Record, renamed: &Record) -> bool {
         Life::Dead { expired: true, .. } => record.is_brief(),
         Life::Live => record.is_brief() || had_user && user_of(record.owner.as_deref()).is_none(),
     }
+}
+
+/// Whether a session was renamed back to its first id.
+fn has_returned(key: &Key, origin: Origin, record: &Record) -> bool {
+    record.life == Life::Live && origin.id_hash == Origin::new(key, record.incarnation).id_hash
+}
+
+/// Whether this tombstone under a session's first id would have won the merge with it.
+fn has_deleted(record: &Record, origin: Origin) -> bool {
+    let is_delete = matches!(record.life.get(), Life::Dead { expired: false, .. }) && !record.is_emptied();
+    is_delete && record.idle_deadline != Record::RENAMED && record.incarnation.stamp >= origin.stamp
 }

@@ -3,7 +3,6 @@
 use super::{
     Edition, State,
     apply_context::ApplyContext,
-    bans::Ban,
     bulk::{bounded, count},
     deduplication::forget_contents,
     index::List,
@@ -12,7 +11,8 @@ use super::{
 use crate::{
     Bug,
     command::{Command, Op, Outcome, Refusal},
-    ids::{Key, NamespaceId, RegionId},
+    ids::{Key, NEVER, NamespaceId, RegionId},
+    logins::Ban,
     residency::{Residency, aside, is_outline},
     session::{Body, Fields, Kind, Life, Record, Version},
     state::{Event, JOURNAL, Right},
@@ -191,7 +191,8 @@ impl ApplyContext<'_> {
             written: at,
             idle_timeout_ms: 0,
             idle_deadline: at,
-            absolute_deadline: ban.map_or(at.saturating_add(self.rules.absolute_ms), Ban::as_deadline),
+            absolute_deadline: if ban.is_some() { NEVER } else { at.saturating_add(self.rules.absolute_ms) },
+            ban,
             owner: None,
             body: Body::Hot(Fields::new()),
         };

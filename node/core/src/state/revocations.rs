@@ -27,6 +27,7 @@ use crate::{
     command::{Outcome, Refusal, Rules},
     digest,
     ids::{Key, NEVER, NamespaceId, RegionId, Stamp},
+    logins::{EndCause, Origin, user_of},
     query::{RevocationPage, RevocationsOf},
     residency::is_pseudonym,
     session::{Life, Owner, Record, Version},
@@ -61,8 +62,10 @@ pub struct Revocation {
     pub is_settled: bool,
     /// When the user was last erased; 0 if never. No contents of their revoked sessions may be kept then.
     pub erased_at: Stamp,
-    /// The logins that are over whatever their epoch.
+    /// The logins that "log out the other devices" has ended in format 14.
     pub cutoff: Cutoff,
+    /// Those that it has ended since, by the region that was asked.
+    pub logouts: BTreeMap<RegionId, Cutoff>,
 }
 
 /// The revocation of one user.
@@ -99,6 +102,14 @@ impl Revocation {
         Self { until: self.until.max(until), is_settled: false, ..self }
     }
 
+    /// The next "log out the other devices" of a region, for shards to join with what they know. Its epoch is no lower than the time,
+    /// so that it exceeds those which sessions still have of a revocation that was forgotten.
+    #[must_use]
+    pub fn next_logout(&self, region: RegionId, now: Stamp, spared: &[Box<[u8]>]) -> Self {
+        let epoch = self.logouts.get(&region).map_or(0, |last| last.before).saturating_add(1).max(now);
+        Self { logouts: [(region, Cutoff::sparing(epoch, spared))].into(), ..Self::default() }
+    }
+
     /// For how long a namespace with these rules remembers a revocation, in ms: for as long as its sessions live.
     pub fn remembered_ms(rules: &Rules) -> u64 {
         rules.absolute_ms.max(REVOCATION_MS_MIN)
@@ -131,9 +142,16 @@ impl Revocation {
     #[must_use]
     pub fn joined(mut self, other: &Self) -> Self {
         let cutoff = self.cutoff.joined(&other.cutoff);
-        let settles = |one: &Self, rest: &Self| one.is_settled && one.includes(rest) && one.cutoff == cutoff;
+        let mut logouts = self.logouts.clone();
+        for (region, theirs) in &other.logouts {
+            let own = logouts.entry(*region).or_default();
+            *own = own.joined(theirs);
+        }
+        let settles = |one: &Self, rest: &Self| {
+            one.is_settled && one.includes(rest) && one.cutoff == cutoff && one.logouts == logouts
+        };
         self.is_settled = settles(&self, other) || settles(other, &self);
-        self.cutoff = cutoff;
+        (self.cutoff, self.logouts) = (cutoff, logouts);
         self.base = self.base.max(other.base);
         for (region, count) in &other.counts {
             let own = self.counts.entry(*region).or_default();
@@ -150,12 +168,16 @@ impl Revocation {
         (joined.base, joined.is_settled, joined.erased_at) != (self.base, self.is_settled, self.erased_at)
             || joined.counts != self.counts
             || joined.cutoff != self.cutoff
+            || joined.logouts != self.logouts
     }
 
     fn digest(&self, namespace: NamespaceId, user: &[u8]) -> u64 {
         let counts = self.counts.iter();
         let counts = counts
             .fold(self.cutoff.digest(), |sum, (region, count)| digest::mixed([sum, u64::from(region.0), *count, 1]));
+        let logouts = self.logouts.iter();
+        let counts =
+            logouts.fold(counts, |sum, (region, it)| digest::mixed([sum, u64::from(region.0), it.digest(), 2]));
         let settled = u64::from(self.is_settled);
         digest::mixed([position(namespace, user), self.base, counts, settled]) ^ self.erasure_digest(namespace, user)
     }
@@ -164,9 +186,19 @@ impl Revocation {
         if self.erased_at == 0 { 0 } else { digest::mixed([position(namespace, user), self.erased_at, 0, 0]) }
     }
 
+    fn logs_out(&self, key: &Key, record: &Record) -> bool {
+        self.cutoff.ends_by_time(key, record)
+            || self.logouts.iter().any(|(region, cutoff)| cutoff.ends_by_epoch(*region, key, record))
+    }
+
+    /// About when the user's other devices were last logged out; 0 if never.
+    fn last_logout(&self) -> Stamp {
+        self.logouts.values().fold(self.cutoff.before, |last, cutoff| last.max(cutoff.before))
+    }
+
     fn kept_until(&self) -> Stamp {
         let after = |time: Stamp, ms: u64| if time == 0 { 0 } else { time.saturating_add(ms) };
-        self.until.max(after(self.erased_at, ERASURE_MS)).max(after(self.cutoff.before, CUTOFF_MS))
+        self.until.max(after(self.erased_at, ERASURE_MS)).max(after(self.last_logout(), CUTOFF_MS))
     }
 }
 
@@ -406,15 +438,43 @@ impl State {
         self.revocations.saving.clone()
     }
 
-    /// Whether the session's login read an epoch lower than the user's current one, or is before the user's cutoff.
+    /// The logout epochs that a login of `user` under `key` sees now: see [`Cutoff`].
+    pub(super) fn logout_epochs(
+        &self,
+        key: &Key,
+        user: Option<&[u8]>,
+    ) -> impl Iterator<Item = (RegionId, u64)> + use<'_> {
+        let known = user.and_then(|user| self.revocation(key.namespace(), user));
+        known.into_iter().flat_map(|known| &known.logouts).map(|(region, cutoff)| (*region, cutoff.before))
+    }
+
+    /// Whether a revocation has ended a session, although its record is live.
     pub fn is_revoked(&self, key: &Key, record: &Record) -> bool {
-        let Some(owner) = record.owner.as_deref().filter(|owner| !owner.user.is_empty()) else { return false };
+        self.revoked_by(key, record).is_some()
+    }
+
+    /// If so, which kind.
+    pub fn revoked_by(&self, key: &Key, record: &Record) -> Option<EndCause> {
+        let owner = record.owner.as_deref()?;
         if self.plants.has(Bug::RevokesByWallClock) {
-            let user = (key.namespace(), owner.user.clone());
-            return self.planted_revocations.get(&user).is_some_and(|at| record.incarnation.stamp < *at);
+            let revoked_at = self.planted_revocations.get(&(key.namespace(), owner.user.clone()));
+            return revoked_at.filter(|at| record.incarnation.stamp < **at).map(|_| EndCause::Revoked);
         }
-        let known = self.revocation(key.namespace(), &owner.user);
-        known.is_some_and(|known| owner.revocation_epoch < known.epoch() || known.cutoff.ends(key, record))
+        match user_of(Some(owner)).and_then(|user| self.revocation(key.namespace(), user)) {
+            Some(known) if owner.revocation_epoch < known.epoch() => Some(EndCause::Revoked),
+            Some(known) if known.logs_out(key, record) => Some(EndCause::Logout),
+            _ => self.is_origin_revoked(key, record).then_some(EndCause::Deleted),
+        }
+    }
+
+    /// Whether a logout that could not find the session has ended it.
+    pub(super) fn is_logged_out(&self, key: &Key, record: &Record) -> bool {
+        let known = user_of(record.owner.as_deref()).and_then(|user| self.revocation(key.namespace(), user));
+        known.is_some_and(|known| known.logs_out(key, record)) || self.is_origin_revoked(key, record)
+    }
+
+    fn is_origin_revoked(&self, key: &Key, record: &Record) -> bool {
+        record.login().origin.is_some_and(|origin| self.revocation(key.namespace(), &origin.name()).is_some())
     }
 
     /// The user's sessions that are revoked but not ended, whichever region orders them.
@@ -479,6 +539,16 @@ impl ApplyContext<'_> {
         Ok(count(ended))
     }
 
+    /// Ends a renamed session under whatever id it has. Other shards learn of that as of any revocation that they have missed.
+    pub(super) fn revoke_origin(&mut self, namespace: NamespaceId, origin: Origin) {
+        let name = origin.name();
+        let name = &*self.state.residency.revoked_as(namespace, &name);
+        let revocation = Revocation { base: 1, until: self.stamp.saturating_add(CUTOFF_MS), ..Revocation::default() };
+        self.state.revocations.learn(namespace, name, &revocation);
+        // This entry may be reconciling that session too, so its deletion is left to a later one.
+        self.end_revoked(namespace, name, 0);
+    }
+
     fn plant_revocation(&mut self, namespace: NamespaceId, user: &[u8]) {
         if self.state.plants.has(Bug::RevokesByWallClock) {
             self.state.planted_revocations.insert((namespace, user.into()), self.stamp);
@@ -510,7 +580,7 @@ impl ApplyContext<'_> {
         let due: Vec<(NamespaceId, Box<[u8]>)> = due.map(|(namespace, user)| (namespace, user.into())).collect();
         for (namespace, user) in &due {
             let Some(known) = self.state.revocations.get(*namespace, user).cloned() else { continue };
-            let kept = if known.until == 0 && known.cutoff.before == 0 {
+            let kept = if known.until == 0 && known.last_logout() == 0 {
                 Some(Revocation { until: self.stamp.saturating_add(UNDATED_MS), ..known })
             } else if !known.is_settled {
                 Some(Revocation { is_settled: true, ..known })
@@ -534,7 +604,13 @@ impl ApplyContext<'_> {
         let version = self.next_version(key, record.home, record.version);
         let owned = Record { version, written: self.stamp, owner: Some(owner), ..Record::clone(&record) };
         // The user is not new to the session, only to the index.
-        let owned = self.marked(Some(&owned), owned.clone());
+        let mut owned = self.with_login(key, Some(&owned), owned.clone());
+        if user_of(owned.owner.as_deref()) != user_of(record.owner.as_deref()) {
+            // Its login saw no logout epochs, so only clocks can tell whether it came later.
+            let epochs = self.state.logout_epochs(key, user_of(owned.owner.as_deref()));
+            let epochs = epochs.map(|(region, epoch)| (region, epoch.min(record.incarnation.stamp))).collect();
+            owned.owner.get_or_insert_default().login.logout_epochs = epochs;
+        }
         if self.state.is_revoked(key, &owned) {
             self.end_logged_out(key);
         } else {

@@ -135,7 +135,7 @@ impl ApplyContext<'_> {
         if !self.make_way(to, replace)? {
             return Ok(Outcome::Count(0));
         }
-        let moved = self.under(to, &record)?;
+        let moved = self.under(to, &record, self.owner_after_rename(key, to, &record))?;
         self.end_renamed(key, to);
         self.place(to, moved, Event::RenameTo);
         Ok(Outcome::Count(1))
@@ -146,7 +146,7 @@ impl ApplyContext<'_> {
         if key == to || !self.make_way(to, replace)? {
             return Ok(Outcome::Count(0));
         }
-        let copied = self.under(to, &record)?;
+        let copied = self.under(to, &record, self.owner_of_copy(to, record.owner.clone()))?;
         self.place(to, copied, Event::Changed("copy_to"));
         Ok(Outcome::Count(1))
     }
@@ -157,7 +157,7 @@ impl ApplyContext<'_> {
         if !self.make_way(key, replace)? {
             return Ok(Outcome::Count(0));
         }
-        view.owner = self.owner_under(key, view.owner)?;
+        view.owner = self.owner_under(key, self.owner_of_copy(key, view.owner))?;
         let lives = self.revive(key, view, Event::Changed("copy_to"));
         Ok(Outcome::Count(i64::from(lives)))
     }
@@ -172,10 +172,10 @@ impl ApplyContext<'_> {
     }
 
     /// The record as it is written under another id.
-    fn under(&mut self, to: &Key, record: &Record) -> Result<Record, Refusal> {
+    fn under(&mut self, to: &Key, record: &Record, owner: Option<Box<Owner>>) -> Result<Record, Refusal> {
         let above = self.state.records.get(to).map_or(0, |old| old.version.sequence);
         let mut moved = record.clone();
-        moved.owner = self.owner_under(to, moved.owner)?;
+        moved.owner = self.owner_under(to, owner)?;
         moved.incarnation = self.next_incarnation(to);
         moved.version.sequence = self.state.next_sequence(to.slot(), above);
         moved.version.epoch = self.epoch_after(moved.home, moved.version);

@@ -124,7 +124,7 @@ fn absorbing(source: Source, as_of: u64, believed: HomeEpochs, piece: Piece) -> 
 
 /// Creates a session whose login has read this revocation epoch of its user.
 fn create_for(user: &str, revocation_epoch: u64, expiry: Expiry) -> Op {
-    let owner = Some(Box::new(Owner { user: bytes(user), revocation_epoch, labels: BTreeMap::new() }));
+    let owner = Some(Box::new(Owner { user: bytes(user), revocation_epoch, ..Owner::default() }));
     create_owned(expiry, owner)
 }
 
@@ -468,7 +468,7 @@ fn any_op() -> impl Strategy<Value = Op> {
         Just(None),
         (0_u64..3).prop_map(|epoch| {
             let labels = BTreeMap::from([(bytes("l"), bytes("v"))]);
-            Some(Box::new(Owner { user: bytes("u"), revocation_epoch: epoch, labels }))
+            Some(Box::new(Owner { user: bytes("u"), revocation_epoch: epoch, labels, ..Owner::default() }))
         })
     ];
     prop_oneof![

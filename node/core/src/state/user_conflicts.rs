@@ -1,9 +1,9 @@
 //! Keeps a change of a session's user when reconciliation prefers the other side's save.
 
-use super::{Edition, apply_context::ApplyContext, bans::Ban};
+use super::{Edition, apply_context::ApplyContext};
 use crate::{
-    ids::Key,
-    logins::{Mark, login_time, user_of},
+    ids::{Key, NEVER},
+    logins::{Ban, login_time, user_of},
     reconciliation::Settled,
     session::{Body, Fields, Life, Record, Version},
 };
@@ -21,7 +21,7 @@ impl ApplyContext<'_> {
                 winner.owner.clone_from(&loser.owner);
             } else if lacks_name || has_lost_logout(winner, loser) {
                 // Only its primary can change a session, but a tombstone merges anywhere.
-                let is_named = lacks_name || Mark::Named.on(winner).is_some();
+                let is_named = lacks_name || winner.login().named_at.is_some();
                 *winner = self.banned_tombstone(key, winner, if is_named { Ban::All } else { Ban::Logins });
             }
         }
@@ -36,7 +36,8 @@ impl ApplyContext<'_> {
             version: Version { sequence: self.state.next_sequence(key.slot(), old.version.sequence), ..old.version },
             life: Life::Dead { at: self.stamp, collect_at, expired: false }.into(),
             written: self.stamp,
-            absolute_deadline: ban.as_deadline(),
+            absolute_deadline: NEVER,
+            ban: Some(ban),
             owner: None,
             ..old.with_body(Body::Hot(Fields::new()))
         }
@@ -44,15 +45,15 @@ impl ApplyContext<'_> {
 }
 
 fn has_lost_name(winner: &Record, loser: &Record) -> bool {
-    let was_always_anonymous = user_of(winner.owner.as_deref()).is_none() && Mark::Login.on(winner).is_none();
-    Mark::Named.on(loser).is_some() && winner.incarnation == loser.incarnation && was_always_anonymous
+    let was_always_anonymous = user_of(winner.owner.as_deref()).is_none() && winner.login().logged_in_at.is_none();
+    loser.login().named_at.is_some() && winner.incarnation == loser.incarnation && was_always_anonymous
 }
 
-/// A session without a user keeps the mark of its last login. One with another user has a later mark.
+/// A session without a user keeps the time of its last login. One with another user has a later time.
 fn has_lost_logout(winner: &Record, loser: &Record) -> bool {
     let Some(user) = user_of(winner.owner.as_deref()) else { return false };
     let logged_in = login_time(winner.owner.as_deref(), winner.incarnation);
-    Mark::Login.on(loser).is_some_and(|login| match user_of(loser.owner.as_deref()) {
+    loser.login().logged_in_at.is_some_and(|login| match user_of(loser.owner.as_deref()) {
         None => logged_in <= loser.written,
         Some(other) => other != user && logged_in < login,
     })

@@ -1,7 +1,7 @@
 //! What goes wrong for the clients of a node. It names users and addresses, so it is not among the metrics, which everybody may read.
 //! Other nodes hear of it with the activity of this one, from format 10 on.
 
-use super::Callers;
+use super::{Callers, DroppedLogins};
 use crate::{access::Guesses, notation::escape};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -36,6 +36,9 @@ pub struct Troubles {
     pub region_waits_per_s: BTreeMap<String, f64>,
     /// The latest script that used keys of several hash slots, if that was in the last five minutes.
     pub cross_slot_script: Option<CrossSlotScript>,
+    /// By namespace, the keys under which logins were dropped repeatedly in the last five minutes.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub dropped_logins: BTreeMap<String, u64>,
 }
 
 /// A script that works only while its keys happen to share a shard.
@@ -99,6 +102,7 @@ pub struct RefusedSave {
 #[derive(Default)]
 pub struct Symptoms {
     pub callers: Callers,
+    pub dropped_logins: DroppedLogins,
     /// Why the latest request failed; `None` if its client did not wait any longer.
     failure: Mutex<Option<Unavailable>>,
     refused_save: Mutex<Option<(Instant, NamespaceId, RefusedSave)>>,
@@ -126,6 +130,11 @@ impl Symptoms {
         let (_, namespace, save) =
             self.refused_save.lock().clone().filter(|(at, ..)| at.elapsed() < REFUSAL_TOLD_FOR)?;
         Some(RefusedSave { namespace: region.namespaces.get(&namespace)?.name.clone(), ..save })
+    }
+
+    pub fn repeatedly_dropped_logins(&self, region: &RegionState) -> BTreeMap<String, u64> {
+        let counts = self.dropped_logins.repeated(Instant::now()).into_iter();
+        counts.filter_map(|(id, count)| Some((region.namespaces.get(&id)?.name.clone(), count))).collect()
     }
 
     pub fn note_cross_slot_script(&self, script: CrossSlotScript) {

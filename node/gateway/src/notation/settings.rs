@@ -2,6 +2,7 @@
 
 use super::{Setting, parse_duration, parse_size, show_duration, show_size};
 use sojourn_core::{
+    logins::Eviction,
     policy::{Abroad, AfterDestroy, ConcurrentSaves, Consistency, FieldsFormat, LogoutAck, Reads, Stay},
     session_keys::SessionKeys,
 };
@@ -17,9 +18,11 @@ const AFTER_DESTROY: [(&str, AfterDestroy); 3] =
     [("create", AfterDestroy::Create), ("refuse", AfterDestroy::Refuse), ("anonymous", AfterDestroy::Anonymous)];
 const CONSISTENCY: [(&str, Consistency); 3] =
     [("strong", Consistency::Strong), ("bounded", Consistency::Bounded), ("local", Consistency::Local)];
+const EVICTION: [(&str, Eviction); 2] = [("oldest", Eviction::Oldest), ("lru", Eviction::LeastRecentlyUsed)];
 const FIELDS: [(&str, FieldsFormat); 3] =
     [("opaque", FieldsFormat::Opaque), ("json", FieldsFormat::Json), ("auto", FieldsFormat::Auto)];
-const LOGOUT_ACK: [(&str, LogoutAck); 2] = [("geo", LogoutAck::Geo), ("local", LogoutAck::Local)];
+const LOGOUT_ACK: [(&str, LogoutAck); 3] =
+    [("geo", LogoutAck::Geo), ("users", LogoutAck::Users), ("local", LogoutAck::Local)];
 const READS: [(&str, Reads); 2] = [("anywhere", Reads::Anywhere), ("home", Reads::Home)];
 const SAVES: [(&str, ConcurrentSaves); 2] = [("last", ConcurrentSaves::LastWins), ("merge", ConcurrentSaves::Merge)];
 const STAY: [(&str, Stay); 2] = [("anywhere", Stay::Anywhere), ("area", Stay::Area)];
@@ -141,10 +144,18 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "max_sessions_per_user",
         value: "COUNT|none",
-        help: "End a user's oldest sessions when a login exceeds this number",
+        help: "End one of a user's sessions when a login exceeds this number",
         form: "a number, or none",
         show: |policy| or_none(policy.login_limits.sessions_per_user, |count| count.to_string()),
         set: |policy, text| put(&mut policy.login_limits.sessions_per_user, none_or(text, |text| text.parse().ok())),
+    },
+    Setting {
+        name: "session_eviction",
+        value: "oldest|lru",
+        help: "Which session max_sessions_per_user ends: the oldest login, or the least recently used",
+        form: "oldest, or lru for the least recently used",
+        show: |policy| word(&EVICTION, policy.login_limits.eviction),
+        set: |policy, text| put(&mut policy.login_limits.eviction, meaning(&EVICTION, text)),
     },
     Setting {
         name: "max_bytes",
@@ -237,9 +248,9 @@ pub const SETTINGS: &[Setting] = &[
     },
     Setting {
         name: "logout_ack",
-        value: "geo|local",
-        help: "Whether a logout waits for another region, so that no failover undoes it (geo), or not (local). No effect with consistency bounded",
-        form: "geo or local",
+        value: "geo|users|local",
+        help: "Whether a logout waits for another region, so that no failover undoes it (geo), or not (local). With users, deleting a session without a user does not wait; that needs session_keys, user_path and after_destroy anonymous. No effect with consistency bounded",
+        form: "geo, users or local",
         show: |policy| word(&LOGOUT_ACK, policy.logout_ack),
         set: |policy, text| put(&mut policy.logout_ack, meaning(&LOGOUT_ACK, text)),
     },

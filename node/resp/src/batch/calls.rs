@@ -191,6 +191,9 @@ fn saves_of(commands: &[Command]) -> Vec<(usize, Command)> {
 async fn repeat_revoked(server: &Server, saves: Vec<(usize, Command)>, outcomes: &mut Results<Outcome>) {
     let (mut positions, mut commands) = (Vec::new(), Vec::new());
     for (at, mut command) in saves {
+        if let Some(Ok(Outcome::Nothing)) = outcomes.get(at) {
+            crate::namespace_policy::note_unapplied_login(server, &command);
+        }
         let Some(Ok(Outcome::Refused(Refusal::Revoked { epoch }))) = outcomes.get(at) else { continue };
         let Op::Set { owner: Some(owner), .. } = &mut command.op else { continue };
         owner.revocation_epoch = *epoch;

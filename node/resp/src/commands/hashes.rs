@@ -83,7 +83,7 @@ pub const COMMANDS: &[Spec] = &[
 
 fn set_op(call: &Call<'_>, only_new: bool) -> Result<Op, Error> {
     let fields = given(call)?;
-    Ok(match hash_changes(&call.namespace()?.policy, call.args.at(1), &fields) {
+    Ok(match hash_changes(&call.namespace()?.policy, call.args.at(1), &fields, call.server.backend.written_format()) {
         Some((user, labels)) => Op::HashSetOwned { fields, only_new, user, labels },
         None => Op::HashSet { fields, only_new },
     })
@@ -92,13 +92,11 @@ fn set_op(call: &Call<'_>, only_new: bool) -> Result<Op, Error> {
 fn remove_op(call: &Call<'_>) -> Result<Op, Error> {
     let (policy, names) = (&call.namespace()?.policy, call.words_from(2));
     let emptied = || Fields::from_slices(names.iter().map(|name| (&**name, &[][..])).collect());
-    Ok(
-        match (policy.fields == FieldsFormat::Auto).then(|| hash_changes(policy, call.args.at(1), &emptied())).flatten()
-        {
-            Some((user, labels)) => Op::HashRemoveOwned { names, user, labels },
-            None => Op::HashRemove { names },
-        },
-    )
+    let changes = || hash_changes(policy, call.args.at(1), &emptied(), call.server.backend.written_format());
+    Ok(match (policy.fields == FieldsFormat::Auto).then(changes).flatten() {
+        Some((user, labels)) => Op::HashRemoveOwned { names, user, labels },
+        None => Op::HashRemove { names },
+    })
 }
 
 /// The fields and values of the request, from its third word on.

@@ -25,8 +25,8 @@ pub const COMMANDS: &[Spec] = &[
     ),
     GENERIC.command("sojourn.logout", 4, log_out).flags(WRITE | ALONE).keys(NO_KEYS).docs(
         "7.2.0",
-        "user HANDLE|EXCEPT handle-or-key",
-        "Ends one session of a user, or all but one, and returns their number.",
+        "user HANDLE handle|EXCEPT key|LABEL name=value",
+        "Ends one session of a user, all but one, or those with a label, and returns their number.",
     ),
     GENERIC.command("sojourn.setuser", -3, set_user).flags(WRITE | FAST | MANY).docs(
         "7.2.0",
@@ -49,7 +49,7 @@ pub const COMMANDS: &[Spec] = &[
     GENERIC.command("sojourn.ended", 2, ended).flags(READONLY | ALONE).docs(
         "7.2.0",
         "key",
-        "Tells why a session has ended: expired, renamed, revoked or deleted. Null if that is not known.",
+        "Tells why a session has ended: expired, renamed, revoked, logout, limit or deleted. Null if that is not known.",
     ),
 ];
 
@@ -102,14 +102,19 @@ fn write_session(reply: &mut Reply, session: UserSession, key: Option<&[u8]>) {
 
 fn log_out(call: &mut Call<'_>) -> Planned {
     let (backend, namespace, user) = (Arc::clone(&call.server.backend), call.namespace()?.id, user(call)?);
-    let selection = match call.is_rather(2, "handle", "except")? {
-        true => Selection::Handle(String::from_utf8_lossy(call.args.at(3)).into_owned()),
-        false => Selection::Except(vec![call.key(3)?.id().into()]),
+    let selection = if call.args.is(2, "label") {
+        let mut parts = call.args.at(3).splitn(2, |byte| *byte == b'=').map(Box::from);
+        let (name, value) = parts.next().zip(parts.next()).ok_or(Error::new("ERR give the label as name=value"))?;
+        Selection::Label { name, value }
+    } else if call.is_rather(2, "handle", "except")? {
+        Selection::Handle(String::from_utf8_lossy(call.args.at(3)).into_owned())
+    } else {
+        Selection::Except(vec![call.key(3)?.id().into()])
     };
     Ok(Plan::task(async move {
         let ended = user_sessions::end(&*backend, namespace, &user, &selection).await?;
         // A handle comes from a listing, so its session has a known user.
-        if !ended.has_sessions || matches!(selection, Selection::Except(_)) {
+        if !ended.has_sessions || !matches!(selection, Selection::Handle(_)) {
             user_lookup::check_ended(&*backend, namespace, ended.has_sessions).await?;
         }
         replying(move |reply| reply.count(ended.count))

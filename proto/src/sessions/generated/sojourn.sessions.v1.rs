@@ -889,7 +889,7 @@ pub struct UserSession {
 pub struct EndUserSessionsRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub user: ::prost::bytes::Bytes,
-    #[prost(oneof = "end_user_sessions_request::Selection", tags = "2, 3")]
+    #[prost(oneof = "end_user_sessions_request::Selection", tags = "2, 3, 4")]
     pub selection: ::core::option::Option<end_user_sessions_request::Selection>,
 }
 /// Nested message and enum types in `EndUserSessionsRequest`.
@@ -902,6 +902,9 @@ pub mod end_user_sessions_request {
         /// End all sessions of the user but the one with this id.
         #[prost(bytes, tag = "3")]
         ExceptId(::prost::bytes::Bytes),
+        /// End the sessions of the user that have this label, such as the `sid` of an OpenID Connect back-channel logout.
+        #[prost(message, tag = "4")]
+        Label(super::Label),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -909,6 +912,16 @@ pub struct EndUserSessionsResponse {
     /// How many sessions this call deleted.
     #[prost(uint64, tag = "1")]
     pub ended: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetEndCauseRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub id: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetEndCauseResponse {
+    #[prost(enumeration = "EndCause", tag = "1")]
+    pub cause: i32,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -951,6 +964,55 @@ impl ChangeKind {
             "CHANGE_KIND_EXPIRED" => Some(Self::Expired),
             "CHANGE_KIND_RENAMED_AWAY" => Some(Self::RenamedAway),
             "CHANGE_KIND_RENAMED_TO" => Some(Self::RenamedTo),
+            _ => None,
+        }
+    }
+}
+/// Why a session has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum EndCause {
+    /// It is live, or has no tombstone.
+    Unspecified = 0,
+    /// Its idle or its absolute deadline has passed.
+    Expired = 1,
+    /// It got another id.
+    Renamed = 2,
+    /// Its user was revoked.
+    Revoked = 3,
+    /// `EndUserSessions` or `SOJOURN.LOGOUT` has ended it.
+    Logout = 4,
+    /// Its user had more sessions than the namespace allows.
+    Limit = 5,
+    /// Any other deletion.
+    Deleted = 6,
+}
+impl EndCause {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "END_CAUSE_UNSPECIFIED",
+            Self::Expired => "END_CAUSE_EXPIRED",
+            Self::Renamed => "END_CAUSE_RENAMED",
+            Self::Revoked => "END_CAUSE_REVOKED",
+            Self::Logout => "END_CAUSE_LOGOUT",
+            Self::Limit => "END_CAUSE_LIMIT",
+            Self::Deleted => "END_CAUSE_DELETED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "END_CAUSE_UNSPECIFIED" => Some(Self::Unspecified),
+            "END_CAUSE_EXPIRED" => Some(Self::Expired),
+            "END_CAUSE_RENAMED" => Some(Self::Renamed),
+            "END_CAUSE_REVOKED" => Some(Self::Revoked),
+            "END_CAUSE_LOGOUT" => Some(Self::Logout),
+            "END_CAUSE_LIMIT" => Some(Self::Limit),
+            "END_CAUSE_DELETED" => Some(Self::Deleted),
             _ => None,
         }
     }
@@ -1311,7 +1373,7 @@ pub mod sessions_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Deletes one of a user's sessions, or all but one, in all regions. Safe to repeat.
+        /// Deletes one of a user's sessions, all but one, or those with a label, in all regions. Safe to repeat.
         pub async fn end_user_sessions(
             &mut self,
             request: impl tonic::IntoRequest<super::EndUserSessionsRequest>,
@@ -1336,6 +1398,31 @@ pub mod sessions_client {
                 .insert(
                     GrpcMethod::new("sojourn.sessions.v1.Sessions", "EndUserSessions"),
                 );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Tells why a session has ended, for as long as this region has its tombstone.
+        pub async fn get_end_cause(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetEndCauseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetEndCauseResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::sessions::codec::SmallBuffers::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/sojourn.sessions.v1.Sessions/GetEndCause",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("sojourn.sessions.v1.Sessions", "GetEndCause"));
             self.inner.unary(req, path, codec).await
         }
         /// Lists sessions without their fields, in pages and in a stable order. A session that exists throughout is listed
@@ -1568,12 +1655,20 @@ pub mod sessions_server {
             tonic::Response<super::ListUserSessionsResponse>,
             tonic::Status,
         >;
-        /// Deletes one of a user's sessions, or all but one, in all regions. Safe to repeat.
+        /// Deletes one of a user's sessions, all but one, or those with a label, in all regions. Safe to repeat.
         async fn end_user_sessions(
             &self,
             request: tonic::Request<super::EndUserSessionsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::EndUserSessionsResponse>,
+            tonic::Status,
+        >;
+        /// Tells why a session has ended, for as long as this region has its tombstone.
+        async fn get_end_cause(
+            &self,
+            request: tonic::Request<super::GetEndCauseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetEndCauseResponse>,
             tonic::Status,
         >;
         /// Server streaming response type for the List method.
@@ -2219,6 +2314,51 @@ pub mod sessions_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = EndUserSessionsSvc(inner);
+                        let codec = crate::sessions::codec::SmallBuffers::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/sojourn.sessions.v1.Sessions/GetEndCause" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetEndCauseSvc<T: Sessions>(pub Arc<T>);
+                    impl<
+                        T: Sessions,
+                    > tonic::server::UnaryService<super::GetEndCauseRequest>
+                    for GetEndCauseSvc<T> {
+                        type Response = super::GetEndCauseResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetEndCauseRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Sessions>::get_end_cause(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetEndCauseSvc(inner);
                         let codec = crate::sessions::codec::SmallBuffers::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -29,6 +29,7 @@ fn record() -> Record {
         idle_timeout_ms: 60_000,
         idle_deadline: 70_000,
         absolute_deadline: u64::MAX,
+        ban: None,
         owner: None,
         body: Body::Hot(Fields::value(Box::from(*b"v"))),
     }

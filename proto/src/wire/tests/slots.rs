@@ -50,10 +50,11 @@ fn a_revocation_of_the_first_release_is_a_number() {
     holds(&known);
     assert_eq!(crate::wire::encode_in(12, &known), Ok(vec![0, 1, 3, 172, 2, 9, 0]));
     let cutoff = sojourn_core::state::Cutoff { before: 5, spared: [(6, 4)].into() };
-    let known = Revocation { erased_at: 7, cutoff, ..known };
+    let known = Revocation { erased_at: 7, logouts: [(RegionId(1), cutoff.clone())].into(), cutoff, ..known };
     holds(&known);
     assert_eq!(crate::wire::encode_in(13, &known), Ok(vec![0, 1, 3, 172, 2, 9, 0, 7]));
-    assert_eq!(encode(&known), [0, 1, 3, 172, 2, 9, 0, 7, 5, 1, 6, 4]);
+    assert_eq!(crate::wire::encode_in(14, &known), Ok(vec![0, 1, 3, 172, 2, 9, 0, 7, 5, 1, 6, 4]));
+    assert_eq!(encode(&known), [0, 1, 3, 172, 2, 9, 0, 7, 5, 1, 6, 4, 1, 1, 5, 1, 6, 4]);
     let old = Revocation { base: 300, ..Revocation::default() };
     assert_eq!(crate::wire::decode_container(&[3, 172, 2]), Ok(old));
 }

@@ -13,7 +13,7 @@ use sojourn_cluster::{
 };
 use sojourn_core::{Expiry, Fields, Owner, region::DEFAULT_NAMESPACE, routing::Countries};
 use sojourn_proto::sessions::calls::Revoke;
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 /// How long a caller waits.
 const PATIENCE: Duration = Duration::from_millis(1_200);
@@ -26,7 +26,7 @@ pub async fn play(mut player: Player) {
         let user: Box<[u8]> = format!("revoked user {number}").into_bytes().into();
         for region in 0..player.regions.all.len() {
             let Some(key) = player.key("login") else { return };
-            let owner = Owner { user: user.clone(), revocation_epoch: 0, labels: BTreeMap::new() };
+            let owner = Owner { user: user.clone(), revocation_epoch: 0, ..Owner::default() };
             let op = create(Fields::new(), Expiry::Never, Some(Box::new(owner)));
             let _created = player.write_at(region, &key, op).await;
         }

@@ -27,8 +27,16 @@ def log_out_others(request: HttpRequest) -> int:
 
 def revoke(user: Model | str | int | UUID) -> int:
     """Ends all sessions of a user, or of the user with this primary key, in all regions."""
-    user_id = user._meta.pk.value_to_string(user) if isinstance(user, Model) and user.pk is not None else user
-    return users.revoke(configured_store(), users.user_name(user_id))
+    return users.revoke(configured_store(), _name(user))
+
+
+def log_out_by_label(user: Model | str | int | UUID, name: str, value: str) -> int:
+    """Ends a user's sessions that have this label, such as the `sid` of an OpenID Connect back-channel logout."""
+    return configured_store().backend.log_out_by_label(_name(user), name, value)
+
+
+def _name(user: Model | str | int | UUID) -> str:
+    return users.user_name(user._meta.pk.value_to_string(user) if isinstance(user, Model) and user.pk is not None else user)
 
 
 def _user(request: HttpRequest) -> str:

@@ -1,11 +1,7 @@
 //! Counts the existing sessions that stricter limits would end, lock out or keep from being saved.
 
 use crate::api::SessionEffect;
-use sojourn_core::{
-    Kind, Stamp, View,
-    logins::{Mark, user_of},
-    policy::Policy,
-};
+use sojourn_core::{Kind, Stamp, View, logins::user_of, policy::Policy};
 use std::collections::HashMap;
 
 /// What the limits depend on.
@@ -23,7 +19,7 @@ impl<'a> Session<'a> {
     pub fn of(view: &'a View, is_minted: bool, is_session: bool) -> Self {
         let (owner, is_saved) = (view.owner.as_deref(), matches!(view.kind, Kind::String | Kind::Hash));
         let user = user_of(owner).filter(|_| is_session);
-        let created = owner.and_then(|owner| Mark::Created.of(owner)).unwrap_or(view.incarnation.stamp);
+        let created = owner.and_then(|owner| owner.login.created_at).unwrap_or(view.incarnation.stamp);
         let created = (is_session && !is_minted && (is_saved || user.is_some())).then_some(created);
         Self { user, created, bytes: view.bytes, is_minted }
     }

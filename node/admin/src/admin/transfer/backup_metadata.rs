@@ -8,6 +8,7 @@ use crate::{
 use axum::Json;
 use sojourn_core::{
     Answer, Query,
+    logins::Eviction,
     policy::{Consistency, LogoutAck, Stay},
     query::RevocationsOf,
     residency::is_pseudonym,
@@ -32,6 +33,9 @@ pub async fn head(node: Node) -> Json<BackupHead> {
         }
         if known.policy.logout_ack == LogoutAck::default() {
             settings.remove("logout_ack");
+        }
+        if known.policy.login_limits.eviction == Eviction::default() {
+            settings.remove("session_eviction");
         }
         if known.policy.guest_ids.ids.is_empty() {
             settings.remove("guest_ids");

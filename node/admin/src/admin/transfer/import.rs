@@ -94,6 +94,9 @@ async fn without_revoked(
     imported: &mut Imported,
 ) -> Result<Vec<Arrival>, HttpError> {
     let mut arrivals = check_revocations(node, namespace, arrivals, imported).await?;
+    for owner in arrivals.iter_mut().filter_map(|arrival| arrival.view.owner.as_mut()) {
+        sojourn_cluster::backend::formats::fit_to_format(owner, node.backend.written_format());
+    }
     let mut reassigned = Vec::from_iter(arrivals.extract_if(.., |arrival| arrival.new_user.is_some()));
     for arrival in &mut reassigned {
         let owner = arrival.view.owner.get_or_insert_default();

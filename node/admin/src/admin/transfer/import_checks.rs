@@ -97,9 +97,9 @@ impl Destination<'_> {
             None => fields,
         };
         let stated = (session.user.is_some() || !session.labels.is_empty()).then(|| {
-            let labels = session.labels.0.iter().map(|(name, value)| (name.0.clone(), value.0.clone())).collect();
-            let user = session.user.clone().unwrap_or_default().0;
-            Box::new(Owner { user, revocation_epoch: 0, labels })
+            let mut owner = Box::new(Owner { user: session.user.clone().unwrap_or_default().0, ..Owner::default() });
+            session.labels.0.iter().for_each(|(name, value)| owner.add_stored_label(&name.0, &value.0));
+            owner
         });
         let (fields, found) = prepared(policy, &key, kind, fields);
         let (bytes, bytes_max) = (fields.bytes(), policy.size_bytes_max);

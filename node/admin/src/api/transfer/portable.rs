@@ -4,7 +4,7 @@ use super::{Lifetime, Pairs, Text, Time, text::whole_number};
 use crate::api::session::{field, kind_name};
 use serde::{Deserialize, Serialize};
 use sojourn_core::{
-    Fields, Kind, Stamp, View,
+    Fields, Kind, Owner, Stamp, View,
     expiry::Times,
     ids::NEVER,
     logins,
@@ -93,11 +93,20 @@ pub enum Unreadable {
     Member,
 }
 
+/// An import finds out for itself what it can read, and makes a session of its own, which earlier logouts do not concern.
+fn exported_labels(owner: Option<&Owner>) -> Pairs {
+    let (mut owner, mut labels) = (owner.cloned().unwrap_or_default(), Vec::new());
+    logins::Unreadable::set(None, &mut owner);
+    owner.login.origin = None;
+    owner.login.logout_epochs.clear();
+    owner.for_each_stored_label(|name, value| labels.push((name.into(), value.into())));
+    Pairs(labels)
+}
+
 impl PortableSession {
     /// The session with this id in the given world.
     pub fn of(id: &[u8], view: &View, world: u128) -> Self {
         let owner = view.owner.as_deref();
-        let labels = owner.iter().flat_map(|owner| &owner.labels).map(|(name, value)| (&**name, &**value));
         let user = owner.filter(|owner| !owner.user.is_empty());
         let has_idle_deadline = view.idle_deadline != NEVER && view.idle_timeout_ms > 0;
         let value = if view.kind == Kind::String { view.fields.get(b"") } else { None };
@@ -114,8 +123,7 @@ impl PortableSession {
             ends_at_latest: Some(Time(view.absolute_deadline)),
             idle_timeout_ms: has_idle_deadline.then_some(view.idle_timeout_ms),
             user: user.map(|owner| (&*owner.user).into()),
-            // An import finds out for itself what it can read.
-            labels: labels.filter(|(name, _)| *name != logins::Unreadable::LABEL).collect(),
+            labels: exported_labels(owner),
             revocation_epoch: user.map(|owner| owner.revocation_epoch),
             world: user.map(|_| format!("{world:x}")),
             area: None,
@@ -240,7 +248,7 @@ mod tests {
     #[test]
     fn owners_come_with_the_world_that_counts_their_epochs() {
         let labels = [(b"role".as_slice().into(), b"admin".as_slice().into())].into();
-        let owner = Owner { user: b"7".as_slice().into(), revocation_epoch: 3, labels };
+        let owner = Owner { user: b"7".as_slice().into(), revocation_epoch: 3, labels, ..Owner::default() };
         let read = and_back(&View { owner: Some(Box::new(owner)), ..view(Kind::String, &[(b"", b"v")]) });
         assert_eq!(
             (read.user, read.revocation_epoch, read.world.as_deref()),

@@ -21,7 +21,7 @@ pub mod setup;
 #[cfg(test)]
 mod tests;
 
-pub use owner::{find_in, hash_changes, is_guest, is_reloaded, owner_of, owner_of_value};
+pub use owner::{find_in, fit_to_format, hash_changes, is_guest, is_reloaded, owner_of, owner_of_value};
 
 use graph::Graph;
 use json_path::Json;

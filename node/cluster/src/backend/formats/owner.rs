@@ -1,6 +1,7 @@
 //! The user and labels of a session. Its user is known, absent, or [unreadable](Unreadable).
 
 use super::{Document, Found, find, found_in_field, path::first_names};
+use crate::backend::user_sessions::UNREADABLE_SINCE;
 use sojourn_core::{
     Fields, Kind, Owner,
     logins::Unreadable,
@@ -35,9 +36,16 @@ pub fn owner_of(policy: &Policy, id: &[u8], kind: Kind, fields: &Fields) -> Opti
     }
 }
 
+/// Prepares an owner for a region that writes this data format. Nodes of 0.6.0 would show [`Unreadable`] as a label of the application.
+pub fn fit_to_format(owner: &mut Owner, format: u8) {
+    if format < UNREADABLE_SINCE {
+        Unreadable::set(None, owner);
+    }
+}
+
 /// The user and labels that a write of some fields of a hash changes, as in [`sojourn_core::Op::HashSetOwned`]; `None` if it changes
-/// neither. Pass removed fields with empty values.
-pub fn hash_changes(policy: &Policy, id: &[u8], fields: &Fields) -> Option<(Option<Box<[u8]>>, Fields)> {
+/// neither. Pass removed fields with empty values. `format` is the region's data format.
+pub fn hash_changes(policy: &Policy, id: &[u8], fields: &Fields, format: u8) -> Option<(Option<Box<[u8]>>, Fields)> {
     if misses_hash(policy, id) {
         return Some((None, Fields::from_slices(vec![(Unreadable::LABEL, Unreadable::Value.name())])));
     }
@@ -46,12 +54,13 @@ pub fn hash_changes(policy: &Policy, id: &[u8], fields: &Fields) -> Option<(Opti
     }
     let user = policy.reads_users().then(|| in_hash(fields, &policy.user_path)).flatten();
     let user = user.map(|found| user_in(policy, id, found));
-    let unreadable = user.as_ref().map(|user| user.as_ref().err().map_or(&[][..], |cause| cause.name()));
+    let unreadable = user.as_ref().filter(|_| format >= UNREADABLE_SINCE);
+    let unreadable = unreadable.map(|user| user.as_ref().err().map_or(&[][..], |cause| cause.name()));
     let labels = policy.label_paths.iter().filter_map(|(label, path)| {
         Some((label.as_bytes().into(), in_hash(fields, path)?.and_then(label_in).unwrap_or_default()))
     });
     let labels = Fields::from_pairs(labels.chain(unreadable.map(|cause| (Unreadable::LABEL.into(), cause.into()))));
-    (!labels.is_empty()).then(|| (user.map(Result::unwrap_or_default), labels))
+    (user.is_some() || !labels.is_empty()).then(|| (user.map(Result::unwrap_or_default), labels))
 }
 
 /// Whether visitors may be indexed under this name: since before it became a guest id, or by a release before 0.7.0, which took

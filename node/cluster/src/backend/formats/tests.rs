@@ -1,5 +1,6 @@
 use super::{frameworks::FRAMEWORKS, setup::Sample, *};
 use sojourn_core::{Fields, Kind, Owner, logins::Unreadable, policy::Policy, session_keys::SessionKeys};
+use sojourn_proto::wire::FORMAT_VERSION;
 
 /// Lines of a name and a value in hexadecimal, as Python, PHP, msgspec, Ruby and Java wrote it.
 const SAMPLES: &str = include_str!("samples.txt");
@@ -58,7 +59,7 @@ fn only_a_string_or_an_integer_that_is_no_guest_id_names_a_user() {
         if json != b"0.5" {
             let fields = Fields::from_slices(vec![(b"id".as_slice(), json)]);
             let (whole, changed) =
-                (owner_of(&policy, b"id", Kind::Hash, &fields), hash_changes(&policy, b"id", &fields));
+                (owner_of(&policy, b"id", Kind::Hash, &fields), hash_changes(&policy, b"id", &fields, FORMAT_VERSION));
             assert_eq!(whole.map(|owner| owner.user).as_deref(), Some(user.as_bytes()));
             assert_eq!(changed.and_then(|(user, _)| user).as_deref(), Some(user.as_bytes()));
         }
@@ -99,7 +100,12 @@ fn a_write_to_a_hash_changes_the_user_only_by_its_field() {
         ("auth", "", Some("")),
         ("cart", "7", None),
     ] {
-        let changes = hash_changes(&policy, b"id", &Fields::from_slices(vec![(name.as_bytes(), value.as_bytes())]));
+        let changes = hash_changes(
+            &policy,
+            b"id",
+            &Fields::from_slices(vec![(name.as_bytes(), value.as_bytes())]),
+            FORMAT_VERSION,
+        );
         assert_eq!(changes.and_then(|(user, _)| user).as_deref(), user.map(str::as_bytes));
     }
 }
@@ -200,7 +206,12 @@ fn a_long_label_is_cut_between_characters() {
 #[test]
 fn a_write_of_the_users_field_sets_and_removes_the_label() {
     for (value, label) in [(java::MAGIC, "value"), (b"{\"id\":7}", "user"), (b"ann", ""), (b"", "")] {
-        let changes = hash_changes(&reading("user"), b"id", &Fields::from_slices(vec![(b"user".as_slice(), value)]));
+        let changes = hash_changes(
+            &reading("user"),
+            b"id",
+            &Fields::from_slices(vec![(b"user".as_slice(), value)]),
+            FORMAT_VERSION,
+        );
         assert_eq!(changes.expect("changed").1.get(Unreadable::LABEL), Some(label.as_bytes()));
     }
 }

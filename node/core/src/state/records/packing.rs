@@ -122,7 +122,8 @@ impl Packer {
             written,
             idle_timeout_ms,
             idle_deadline,
-            absolute_deadline,
+            absolute_deadline: _,
+            ban: _,
             ref owner,
             ref body,
         } = *record;
@@ -141,14 +142,19 @@ impl Packer {
         self.sized(key.name())?;
         self.numbers([flags.into(), written, written.wrapping_sub(incarnation.stamp), incarnation.region.0.into()])?;
         self.numbers([version.epoch.into(), version.home_epoch.into(), version.sequence, home.0.into()])?;
-        self.numbers([idle_timeout_ms, idle_deadline.wrapping_sub(written), absolute_deadline.wrapping_sub(written)])?;
+        self.numbers([
+            idle_timeout_ms,
+            idle_deadline.wrapping_sub(written),
+            record.stored_deadline().wrapping_sub(written),
+        ])?;
         if let Life::Dead { at, collect_at, expired } = life.get() {
             self.numbers([written.wrapping_sub(at), collect_at.wrapping_sub(written), expired.into()])?;
         }
-        if let Some(Owner { user, revocation_epoch, labels }) = owner.as_deref() {
-            self.sized(user)?;
-            self.numbers([*revocation_epoch, labels.len() as u64])?;
-            labels.iter().flat_map(|(name, value)| [name, value]).try_for_each(|text| self.sized(text))?;
+        if let Some(owner) = owner.as_deref() {
+            self.sized(&owner.user)?;
+            let mut fits = self.numbers([owner.revocation_epoch, owner.stored_label_count()]);
+            owner.for_each_stored_label(|name, value| fits = fits.and(self.sized(name)).and(self.sized(value)));
+            fits?;
         }
         if let Body::Cold { bytes, field_count } = *body {
             self.numbers([bytes, field_count])?;
@@ -237,11 +243,12 @@ impl<'a> Unpacker<'a> {
             idle_timeout_ms: self.number(),
             idle_deadline: written.wrapping_add(self.number()),
             absolute_deadline: written.wrapping_add(self.number()),
+            ban: None,
             life: if flags & DEAD != 0 { self.end(written) } else { Life::Live }.into(),
             owner: None,
             body: NO_BODY,
         };
-        (flags, record)
+        (flags, record.with_stored_ban())
     }
 
     fn end(&mut self, written: u64) -> Life {
@@ -250,9 +257,10 @@ impl<'a> Unpacker<'a> {
     }
 
     fn owner(&mut self) -> Box<Owner> {
-        let (user, revocation_epoch) = (self.sized().into(), self.number());
-        let labels = (0..self.number()).map(|_| (self.sized().into(), self.sized().into())).collect();
-        Box::new(Owner { user, revocation_epoch, labels })
+        let mut owner =
+            Box::new(Owner { user: self.sized().into(), revocation_epoch: self.number(), ..Owner::default() });
+        (0..self.number()).for_each(|_| owner.add_stored_label(self.sized(), self.sized()));
+        owner
     }
 }
 

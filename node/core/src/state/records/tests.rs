@@ -40,7 +40,9 @@ fn records() -> impl Strategy<Value = Record> {
             idle_timeout_ms: n[9],
             idle_deadline: n[10],
             absolute_deadline: n[11],
-            owner: owner.map(|(user, labels)| Box::new(Owner { user, revocation_epoch: n[12], labels })),
+            ban: None,
+            owner: owner
+                .map(|(user, labels)| Box::new(Owner { user, revocation_epoch: n[12], labels, ..Owner::default() })),
             body: pairs
                 .map_or(Body::Cold { bytes: n[13], field_count: n[14] }, |pairs| Body::Hot(Fields::from_pairs(pairs))),
         },

@@ -4,12 +4,12 @@ use super::{T, apply, bytes, restored};
 use crate::{
     Command, Condition, Expiry, Fields, Op, Outcome, Owner, Projection, Refusal, RegionId, State, View,
     command::{ExpireCondition, MoveStep},
-    logins::{login_time, user_of},
+    logins::{EndCause, login_time, user_of},
     merge::merge,
     policy::{AfterDestroy, FieldsFormat, LoginLimits, Policy},
     reconciliation::Orphaned,
     samples::key,
-    state::{Cutoff, Revocation, UserRevocation},
+    state::{Cutoff, Edition, Revocation, UserRevocation},
     tombstones::Return,
 };
 
@@ -28,7 +28,7 @@ impl Shop {
             fields: FieldsFormat::Auto,
             user_path: "user".to_owned(),
             after_destroy: AfterDestroy::Anonymous,
-            login_limits: LoginLimits { lifetime_ms: 25 * MINUTE, sessions_per_user: 0 },
+            login_limits: LoginLimits { lifetime_ms: 25 * MINUTE, ..LoginLimits::default() },
             ..Policy::default()
         };
         Self { state: State::new(RegionId(0), 1), policy }
@@ -340,4 +340,140 @@ fn deleting_a_login_that_a_failover_has_lost_bans_its_id() {
     let mut shop = Shop::new();
     shop.run(0, "a", Op::Bury);
     assert!(!shop.save(1, "a", "ann") && shop.save(1, "a", ""));
+}
+
+impl Shop {
+    /// What a region whose clock shows `minute` logs for "log out the other devices".
+    fn next_logout(&self, region: u16, minute: u64, spared: &str) -> Revocation {
+        let known = self.state.revocation(key(spared).namespace(), b"ann").cloned().unwrap_or_default();
+        known.next_logout(RegionId(region), T + minute * MINUTE, &[bytes(spared)])
+    }
+
+    fn living<const N: usize>(&mut self, minute: u64, ids: [&str; N]) -> [bool; N] {
+        ids.map(|id| self.read(minute, id).is_some())
+    }
+
+    fn end_cause(&self, id: &str) -> Option<EndCause> {
+        let record = self.state.record(&key(id))?;
+        EndCause::of(record.life.get(), record.idle_deadline, record.owner.as_deref())
+    }
+
+    fn rename(&mut self, minute: u64, from: &str, to: &str) {
+        assert_eq!(self.run(minute, from, Op::Rename { to: key(to), replace: false }), Outcome::Count(1));
+    }
+
+    /// A shard that knows of another region, so that its renames may be contested.
+    fn in_two_regions() -> Self {
+        let mut shop = Self::new();
+        shop.run(0, "any", Op::Assume { home: RegionId(1), epoch: 1 });
+        shop
+    }
+}
+
+#[test]
+fn a_logout_epoch_ends_the_logins_that_have_not_seen_it_whatever_the_clocks_say() {
+    for (clock, after_destroy) in [(0, AfterDestroy::Anonymous), (500, AfterDestroy::Create)] {
+        let mut shop = Shop::new();
+        shop.policy.after_destroy = after_destroy;
+        assert!(shop.save(0, "own", "ann") && shop.save(0, "other", "ann") && shop.save(0, "later", ""));
+        let mut lost = shop.fail_over();
+        assert!(lost.save(2, "stolen", "ann"));
+        shop.learn(3, "ann", shop.next_logout(1, clock, "own"));
+        assert!(shop.save(3, "later", "ann") && shop.save(4, "own", "ann"));
+        shop.reconcile(5, "stolen", &lost);
+        assert_eq!(shop.living(6, ["own", "other", "stolen", "later"]), [true, false, false, true]);
+        assert!(!shop.save(6, "stolen", "ann"));
+        assert_eq!(shop.end_cause("other"), Some(EndCause::Logout));
+        assert_eq!(shop.state.login_epoch(key("own").namespace(), b"ann"), 0, "clients keep their revocation epoch");
+    }
+}
+
+#[test]
+fn a_spared_session_survives_every_way_to_another_id_but_not_the_next_logout() {
+    let mut shop = Shop::new();
+    assert!(shop.save(0, "a", "ann"));
+    shop.learn(1, "ann", shop.next_logout(1, 1, "a"));
+    let view = shop.read(1, "a").expect("spared");
+    shop.run(2, "copied in", Op::CopyIn { view, replace: false });
+    shop.run(2, "a", Op::Copy { to: key("copy"), replace: false });
+    shop.rename(2, "a", "b");
+    shop.learn(3, "ann", shop.next_logout(2, 3, "b"));
+    assert_eq!(shop.living(3, ["b", "copy", "copied in"]), [true, false, false]);
+    let depart = Op::Move { step: MoveStep::Depart { to: key("c"), replace: false } };
+    let Outcome::Record(Some(view)) = shop.run(4, "b", depart) else { panic!("it has left") };
+    shop.run(4, "c", Op::Move { step: MoveStep::Arrive { from: key("b"), replace: false, view } });
+    assert_eq!(shop.living(4, ["c"]), [true]);
+    assert_eq!(["copy", "copied in"].map(|id| shop.end_cause(id)), [Some(EndCause::Logout); 2]);
+    shop.learn(5, "ann", shop.next_logout(1, 0, "d"));
+    assert_eq!(shop.living(5, ["c"]), [false], "although that region's clock went back");
+}
+
+#[test]
+fn concurrent_logouts_spare_only_what_both_spare() {
+    for (spared, lives) in [("a", true), ("b", false)] {
+        let mut shop = Shop::new();
+        assert!(shop.save(0, "a", "ann"));
+        let (first, second) = (shop.next_logout(1, 1, "a"), shop.next_logout(2, 1, spared));
+        assert_eq!(first.clone().joined(&second), second.clone().joined(&first));
+        shop.learn(2, "ann", first);
+        assert!(shop.save(2, "a", "ann"));
+        shop.learn(3, "ann", second);
+        assert_eq!(shop.living(3, ["a"]), [lives]);
+    }
+}
+
+#[test]
+fn a_logout_beside_a_rename_revokes_the_session_under_any_id() {
+    for (ids, is_lost_renaming) in
+        [&["a", "b"][..], &["a", "b", "c"], &["a", "b", "a"]].into_iter().flat_map(|ids| [(ids, true), (ids, false)])
+    {
+        let mut shop = Shop::in_two_regions();
+        // Otherwise no login returns to an id that it has left.
+        shop.policy.after_destroy = AfterDestroy::Create;
+        assert!(shop.save(0, "a", "ann") && shop.save(0, "other", "ann"));
+        let mut lost = shop.fail_over();
+        let (renaming, deleting) = if is_lost_renaming { (&mut lost, &mut shop) } else { (&mut shop, &mut lost) };
+        deleting.run(1, "a", Op::Destroy);
+        ids.windows(2).for_each(|pair| renaming.rename(2, pair[0], pair[1]));
+        let last = ids[ids.len() - 1];
+        assert!(renaming.save(3, last, "ann"));
+        renaming.run(3, last, Op::Copy { to: key("copy"), replace: false });
+        for id in ids.iter().chain(&["copy"]).filter(|id| lost.state.record(&key(id)).is_some()) {
+            shop.reconcile(4, id, &lost);
+        }
+        assert_eq!(shop.living(5, [last, "other", "copy"]), [false, true, true], "{ids:?}");
+        assert!(!shop.save(5, last, "ann") && shop.state.departures(u64::MAX, 9).is_empty());
+    }
+}
+
+#[test]
+fn a_rename_of_format_14_is_still_followed() {
+    let mut shop = Shop::in_two_regions();
+    assert!(shop.save(0, "a", "ann"));
+    let mut lost = shop.fail_over();
+    lost.state.edition = Edition::Format14;
+    let rename = Command::new(key("a"), lost.policy.rules(false), Op::Rename { to: key("b"), replace: false });
+    apply(&mut lost.state, T + MINUTE, rename);
+    assert_eq!(lost.state.record(&key("b")).expect("renamed").login().origin, None);
+    shop.run(1, "a", Op::Destroy);
+    shop.reconcile(2, "a", &lost);
+    assert_eq!(Vec::from_iter(shop.state.departures(u64::MAX, 9).into_iter().map(|(_, it)| it.to)), [key("b")]);
+}
+
+#[test]
+fn a_tombstone_tells_its_cause_from_format_15_on() {
+    for (edition, cause) in [(Edition::Format14, EndCause::Deleted), (Edition::Format15, EndCause::Limit)] {
+        let mut shop = Shop::new();
+        assert!(shop.save(0, "a", "ann"));
+        shop.state.edition = edition;
+        apply(
+            &mut shop.state,
+            T + MINUTE,
+            Command::new(key("a"), shop.policy.logout_rules(EndCause::Limit), Op::Destroy),
+        );
+        let ended = shop.state.record(&key("a")).expect("a tombstone");
+        shop.state = State::restore(shop.state.meta(), [(key("a"), merge(&ended, &ended))]);
+        shop.run(2, "a", Op::Destroy);
+        assert_eq!(shop.end_cause("a"), Some(cause));
+    }
 }

@@ -3,7 +3,7 @@
 use super::*;
 
 fn login(to: &str, revocation_epoch: u64, theme: &str) -> Op {
-    let owner = Owner { user: bytes("u"), revocation_epoch, labels: BTreeMap::new() };
+    let owner = Owner { user: bytes("u"), revocation_epoch, ..Owner::default() };
     Op::Login {
         to: key(to),
         set: Fields::from_pairs([(bytes("theme"), bytes(theme))]),

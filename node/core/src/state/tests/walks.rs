@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 fn login(user: &str, role: &str, epoch: u64, expiry: Expiry) -> Op {
     let labels = BTreeMap::from([(bytes("role"), bytes(role))]);
-    let owner = Some(Box::new(Owner { user: bytes(user), revocation_epoch: epoch, labels }));
+    let owner = Some(Box::new(Owner { user: bytes(user), revocation_epoch: epoch, labels, ..Owner::default() }));
     Op::Create { kind: Kind::Hash, fields: Fields::new(), expiry, absolute_deadline: None, owner }
 }
 
