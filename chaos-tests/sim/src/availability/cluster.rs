@@ -1,6 +1,9 @@
 //! Starts three regions of three nodes with automatic failover.
 
-use super::scenario::{Fault, LONG_LEASE, NODES_PER_REGION, Node, REGIONS, Scenario, seconds};
+use super::{
+    scenario::{Fault, LONG_LEASE, NODES_PER_REGION, Node, REGIONS, Scenario, seconds},
+    workload::devices,
+};
 use crate::{
     Plan,
     clock::Suspended,
@@ -52,6 +55,8 @@ pub struct Cluster {
     pub wan: SimulatedNetwork,
     /// The Redis endpoint of each process.
     servers: Mutex<BTreeMap<Node, (Life, Arc<Server>)>>,
+    /// Whether nodes index users and enforce the session limit.
+    has_users: bool,
 }
 
 impl Node {
@@ -120,7 +125,8 @@ impl Cluster {
             }
             world
         });
-        let cluster = Self { regions: regions.collect(), wan, servers: Mutex::default() };
+        let cluster =
+            Self { regions: regions.collect(), wan, servers: Mutex::default(), has_users: scenario.logins.is_some() };
         cluster.set_delay(scenario.delay, scenario.far_region);
         cluster
     }
@@ -149,6 +155,9 @@ impl Cluster {
             servers.entry(node).or_insert_with(|| {
                 let server = Server::new(Arc::new(running.node.pipeline()), RespOptions::default(), ADDRESS);
                 drop(running.life.spawn(detect_pauses(server.pauses.clone())));
+                if self.has_users {
+                    drop(running.clone().spawn(|node| async move { node.start_codec_tasks() }));
+                }
                 (running.life, server)
             });
         }
@@ -168,6 +177,10 @@ impl Cluster {
         self.until_bootstrapped().await;
         while self.configure(scenario).await.is_none() {
             sleep(seconds(1)).await;
+        }
+        if self.has_users {
+            // This starts the indexing, which a logout of other devices would wait for.
+            drop(self.connect(Node::default()));
         }
         // Shards log the other regions' epochs and wait out inherited key leases, and leases of the old length end.
         sleep(seconds(12)).await;
@@ -224,6 +237,12 @@ impl Cluster {
             let namespace = running.node.store.region().namespaces.get(&NamespaceId(0))?.clone();
             let policy = Box::new(Policy { ack_regions: 1, ..namespace.policy });
             running.propose(ControlCommand::SetNamespace { name: namespace.name, over: None, policy }).await?.ok()?;
+        }
+        if let Some(settings) = scenario.logins
+            && running.node.store.region().namespaces.len() == 1
+        {
+            let (name, policy) = ("devices".to_owned(), Box::new(devices::policy(scenario, settings)));
+            running.propose(ControlCommand::CreateNamespace { name, policy }).await?.ok()?;
         }
         if scenario.fault == Fault::ShorterLease {
             let shorten =

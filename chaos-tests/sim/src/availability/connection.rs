@@ -158,6 +158,9 @@ pub fn check(run: &Run, request: Request, command: &str, result: &Result<Reply, 
     let details = format!("{command:.160} on {} took {took:.2?} after {queued:.2?} in line: {result:?}", request.node);
     run.ledger.note(format_args!("{details}"));
     run.ledger.count(format!("requests judged: {:?}", request.operation));
+    if request.operation == Operation::Device {
+        return;
+    }
     // Looking at all nodes is too slow for every request.
     let judge = |changes| contract::judge(&run.scenario, &request, changes);
     if let Some(symptom) = judge(changes::LastChanges::default()).and_then(|_| judge(changes::look(run))) {

@@ -288,6 +288,7 @@ mod tests {
             far_region: None,
             lease: seconds(3),
             is_rehoming: false,
+            logins: None,
             has_grown: false,
             has_planned_failover: false,
             second_fault_at: None,

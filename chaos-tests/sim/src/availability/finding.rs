@@ -28,6 +28,10 @@ pub enum Symptom<'a> {
     NeedlessRefusal,
     /// A session exists after an acknowledged logout.
     UndoneLogout,
+    /// A session that nobody has ended is gone.
+    ForcedLogout,
+    /// A user has more sessions than the limit, long after the last login.
+    LimitExceeded,
     /// A region was failed over that was healthy, or only briefly away.
     NeedlessFailover,
     /// A failover waited for longer than the lease.

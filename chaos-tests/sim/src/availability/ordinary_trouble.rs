@@ -1,10 +1,13 @@
 //! The workloads of applications, each with the fault that is hardest on it. Random runs draw these pairs only now and then.
 
 use super::{
-    scenario::{Fault, Scenario},
+    connection::Connection,
+    request::{Home, Operation},
+    scenario::{Fault, LoginSettings, Scenario},
     scripted::play_script,
     workload::{applications, logouts},
 };
+use sojourn_core::{logins::Eviction, policy::LogoutAck};
 
 #[tokio::test(start_paused = true)]
 async fn a_paused_node_refuses_no_later_write_and_tears_no_transfer() {
@@ -29,5 +32,36 @@ async fn logouts_survive_a_failover_in_a_cluster_that_began_with_one_region() {
     play_script(Fault::RegionPartitioned, configure, async |run| {
         logouts::at_home(run.clone(), run.scenario.victim.region).await;
     })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_logout_ack_users_only_the_end_of_a_login_waits_for_another_region() {
+    let settings = LoginSettings { eviction: Eviction::Oldest, logout_ack: LogoutAck::Users };
+    play_script(
+        Fault::None,
+        |scenario| scenario.logins = Some(settings),
+        async |run| {
+            let (connection, user) = (Connection::new(run, 0), r#"{"user":"7"}"#);
+            for (command, waits) in [
+                ("SELECT 1", false),
+                ("SET sess:visitor {} EX 3600", false),
+                ("DEL sess:visitor", false),
+                ("SET sess:passport $ EX 3600", false),
+                ("SET sess:passport {} EX 3600", true),
+                ("DEL sess:passport", false),
+                ("SET sess:user $ EX 3600", false),
+                ("DEL sess:user", true),
+                ("SET sess:unreadable ciphertext EX 3600", false),
+                ("DEL sess:unreadable", true),
+                ("SET code {} EX 3600", false),
+                ("DEL code", true),
+            ] {
+                let began = run.now();
+                connection.send(Operation::Device, Home::In(0), &command.replace('$', user)).await.expect(command);
+                assert_eq!(run.now() - began >= 2 * run.scenario.delay, waits, "{command}");
+            }
+        },
+    )
     .await;
 }

@@ -32,6 +32,8 @@ pub enum Operation {
     Script,
     /// Moves a key, by itself or to the other key of an atomic command.
     Move,
+    /// Any request of the workload `devices`, which judges effects. The contract has no budget for a search of all regions.
+    Device,
 }
 
 /// Where the keys of a request have their home.
@@ -81,7 +83,7 @@ impl Request {
         let ack = u32::from(scenario.is_ack_geo);
         match self.operation {
             Operation::Read => forward,
-            Operation::RepeatedRead => 0,
+            Operation::RepeatedRead | Operation::Device => 0,
             Operation::Write => forward + ack,
             // A write is shown only once it is confirmed.
             Operation::SharedRead => forward + recall.max(ack),

@@ -2,7 +2,11 @@
 
 use clap::ValueEnum;
 use rand::{Rng, rngs::StdRng};
-use sojourn_core::{lease::LEASE_MS_DEFAULT, policy::Consistency};
+use sojourn_core::{
+    lease::LEASE_MS_DEFAULT,
+    logins::Eviction,
+    policy::{Consistency, LogoutAck},
+};
 use std::{fmt, ops::Range, time::Duration};
 
 pub const REGIONS: [&str; 3] = ["na", "eu", "apac"];
@@ -129,6 +133,13 @@ impl fmt::Display for Node {
     }
 }
 
+/// The drawn settings of the namespace whose sessions have users.
+#[derive(Clone, Copy, Debug)]
+pub struct LoginSettings {
+    pub eviction: Eviction,
+    pub logout_ack: LogoutAck,
+}
+
 #[derive(Clone, Debug)]
 pub struct Scenario {
     pub consistency: Consistency,
@@ -140,6 +151,8 @@ pub struct Scenario {
     pub shards: u32,
     pub lease: Duration,
     pub is_rehoming: bool,
+    /// `None` if there is no such namespace.
+    pub logins: Option<LoginSettings>,
     /// Whether the cluster began with one region, whose operator configured the namespace then.
     pub has_grown: bool,
     /// Whether a script fails the victim over, as an operator would.
@@ -186,6 +199,7 @@ impl Scenario {
             far_region: None,
             lease: DEFAULT_LEASE,
             is_rehoming: false,
+            logins: None,
             has_grown: false,
             has_planned_failover: false,
             second_fault_at: None,
@@ -207,6 +221,10 @@ impl Scenario {
             far_region: rng.random_ratio(1, 3).then(|| rng.random_range(0..REGIONS.len())),
             // Nobody chooses its consistency, so it has to get the default.
             has_grown: rng.random_ratio(1, 3) && self.consistency == Consistency::Strong,
+            logins: Some(LoginSettings {
+                eviction: if rng.random() { Eviction::LeastRecentlyUsed } else { Eviction::Oldest },
+                logout_ack: if rng.random() { LogoutAck::Users } else { LogoutAck::Geo },
+            }),
             ..self
         };
         // Rehoming is a default too.
@@ -292,6 +310,7 @@ impl fmt::Display for Scenario {
         )?;
         write!(f, ", lease {:?}{}", self.lease, if self.is_rehoming { ", rehoming" } else { "" })?;
         f.write_str(if self.has_grown { ", grown from one region" } else { "" })?;
+        self.logins.map_or(Ok(()), |it| write!(f, ", evicts {:?}, logout ack {:?}", it.eviction, it.logout_ack))?;
         self.far_region.map_or(Ok(()), |far| write!(f, ", {} is far", REGIONS[far]))?;
         self.second_fault_at.map_or(Ok(()), |at| write!(f, "; {} killed at {at:.2?}", self.second_victim()))
     }

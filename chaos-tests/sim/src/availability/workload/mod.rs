@@ -1,8 +1,9 @@
-//! What applications do. Every run has sessions, logouts and the data of `applications`; each other pattern is in half of the runs.
+//! What applications do. Every run has sessions, logouts, devices and the data of `applications`; each other pattern is in half of the runs.
 
 mod account;
 pub mod applications;
 mod contention;
+pub mod devices;
 pub mod logouts;
 mod ordering;
 mod sessions;
@@ -35,6 +36,7 @@ pub async fn run(run: &Arc<Run>) {
         patterns.push(sessions::shared_connection(run.clone(), region).boxed());
         patterns.push(sessions::own_connections(run.clone(), region).boxed());
         patterns.push(logouts::at_home(run.clone(), region).boxed());
+        patterns.push(devices::in_region(run.clone(), region).boxed());
         patterns.push(logouts::elsewhere(run.clone(), region).boxed());
     }
     // A panic is a finding of its own.
