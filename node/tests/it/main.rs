@@ -22,6 +22,7 @@ mod erasure;
 mod failover_policy;
 mod failover_wait;
 mod faults;
+mod frameworks;
 mod geo;
 mod growth;
 mod handover;

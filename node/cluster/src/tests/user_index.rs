@@ -6,6 +6,7 @@ use crate::{
     backend::{asking, formats},
     cleanup::user_index::indexing_regions,
 };
+use proptest::prelude::{Just, ProptestConfig, Strategy, prop, prop_oneof, proptest};
 use sojourn_core::{
     Condition, Fields, Kind, logins::Unreadable, policy::FieldsFormat, region::RegionCommand, session_keys::SessionKeys,
 };
@@ -122,6 +123,96 @@ async fn no_revocation_succeeds_while_a_session_of_the_user_remains() {
             assert!(namespace.delete(&format!("cache:{at}")).await);
         }
         assert_eq!(revoked.is_ok(), left == 0, "{saved:?}: {revoked:?}");
+    }
+}
+
+/// Values, each with the user whom the application finds in it. Sojourn cannot read the last four.
+const VALUES: [(&[u8], Option<u8>); 9] = [
+    (br#"{"id":7}"#, Some(7)),
+    (b"id|i:7;", Some(7)),
+    (br#"{"id":"8"}"#, Some(8)),
+    (b"id|i:8;", Some(8)),
+    (b"{}", None),
+    (br#"{"id":{"id":7}}"#, Some(7)),
+    (b"id|r:8;", Some(8)),
+    (b"encrypted 7", Some(7)),
+    (b"encrypted", None),
+];
+
+/// The hash tag keeps renames in one shard. No pattern includes the cache.
+const KEYS: [&str; 6] = ["sess:{a}1", "sess:{a}2", "sess:3", "api:1", "api:2", "cache:1"];
+const PATTERNS: [&str; 3] = ["sess:*", "api:*", "sess:*,api:*"];
+
+#[derive(Clone, Debug)]
+enum Step {
+    Save { key: usize, value: usize },
+    Delete { key: usize },
+    Rename,
+    SetKeys { pattern: usize },
+    Pause { ms: u64 },
+    Revoke { user: u8 },
+}
+
+fn any_step() -> impl Strategy<Value = Step> {
+    prop_oneof![
+        6 => (0..KEYS.len(), prop_oneof![0..5_usize, 0..VALUES.len()]).prop_map(|(key, value)| Step::Save { key, value }),
+        2 => (0..KEYS.len()).prop_map(|key| Step::Delete { key }),
+        1 => Just(Step::Rename),
+        2 => (0..PATTERNS.len()).prop_map(|pattern| Step::SetKeys { pattern }),
+        1 => (0..3_000_u64).prop_map(|ms| Step::Pause { ms }),
+        3 => (7..=8_u8).prop_map(|user| Step::Revoke { user }),
+    ]
+}
+
+async fn check_history(steps: Vec<Step>) {
+    let (namespace, mut saved) = (Namespace::new().await, BTreeMap::<&str, usize>::new());
+    let key = |id: &str| Key::new(NamespaceId(0), id.as_bytes()).expect("an id");
+    namespace.set("id", PATTERNS[0]).await;
+    namespace.start_indexing().await;
+    for step in steps {
+        match step {
+            Step::Save { key, value } => {
+                namespace.save(KEYS[key], VALUES[value].0).await;
+                saved.insert(KEYS[key], value);
+            }
+            Step::Delete { key } => {
+                namespace.delete(KEYS[key]).await;
+                saved.remove(KEYS[key]);
+            }
+            Step::Rename => {
+                if namespace.write(KEYS[0], Op::Rename { to: key(KEYS[1]), replace: true }).await == Outcome::Count(1) {
+                    let value = saved.remove(KEYS[0]).expect("it was saved");
+                    saved.insert(KEYS[1], value);
+                }
+            }
+            Step::SetKeys { pattern } => namespace.set("id", PATTERNS[pattern]).await,
+            Step::Pause { ms } => tokio::time::sleep(Duration::from_millis(ms)).await,
+            Step::Revoke { user } => {
+                let (revoked, policy) = (namespace.revoke(&user.to_string()).await, namespace.policy());
+                for (id, value) in &saved {
+                    let view = namespace.0.any().store.read_session(key(id), Projection::Summary).await.expect("read");
+                    let is_theirs = policy.is_session(id.as_bytes()) && VALUES[*value].1 == Some(user);
+                    assert!(!(revoked.is_ok() && is_theirs && view.is_some()), "{id} is still readable");
+                    assert!(view.is_some() || !id.starts_with("cache"), "the cache has lost {id}");
+                }
+                let is_readable = saved.iter().all(|(id, value)| *value < 5 || !policy.is_session(id.as_bytes()));
+                let fails_with = |text| revoked.as_ref().is_err_and(|error| error.contains(text));
+                // One that finds nothing also suspects the pattern, if that leaves out keys which are named like sessions.
+                let has_excluded = saved.keys().any(|id| id.starts_with("sess") && !policy.is_session(id.as_bytes()));
+                let is_explained = fails_with("is still indexing") || has_excluded && fails_with("do not match");
+                assert!(revoked.is_ok() || is_explained || !is_readable, "{revoked:?}");
+            }
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(24))]
+
+    #[test]
+    fn in_no_history_does_a_revocation_succeed_and_leave_a_session(steps in prop::collection::vec(any_step(), 10..40)) {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+        runtime.expect("a runtime").block_on(check_history(steps));
     }
 }
 
