@@ -8,7 +8,7 @@ use crate::{
     metadata::Metadata,
 };
 use sojourn_core::{
-    control::{ControlState, Phase},
+    control::{ControlState, Region},
     lease::Connectivity,
     policy::Namespace,
     region::RegionCommand,
@@ -22,7 +22,7 @@ const RECONNECTED_FOR: Duration = Duration::from_secs(60);
 /// Starts or ends serving without a lease. Call it with each heartbeat.
 pub(super) fn update_waiver(host: &Host, world: &ControlState, is_isolated: bool) {
     let region = host.region();
-    let is_primary = world.regions.get(&host.here()).is_some_and(|own| own.phase == Phase::Serving);
+    let is_primary = world.regions.get(&host.here()).is_some_and(Region::may_serve_in_isolation);
     let serves = is_isolated && is_primary && (world.failover.serves_in_isolation || region.serves_in_isolation);
     // These promise that no two regions answer for a session.
     let may_diverge = |it: &&Namespace| it.policy.ack_regions == 0 && it.policy.moving.migration.is_none();

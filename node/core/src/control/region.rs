@@ -166,6 +166,11 @@ pub struct Gap {
 }
 
 impl Region {
+    /// Whether it may go on without a lease, if the policy allows that and this is its own copy of the metadata.
+    pub fn may_serve_in_isolation(&self) -> bool {
+        self.phase == Phase::Serving
+    }
+
     /// Its nodes that should have a replica of the control group, the delegate first.
     pub fn control_nodes(&self) -> impl Iterator<Item = NodeId> {
         self.voter.into_iter().chain(self.nominees.iter().copied().filter(|node| Some(*node) != self.voter))

@@ -10,7 +10,7 @@ mod replay;
 mod tests;
 
 use crate::{
-    control::{AUTOMATIC_REGIONS_MIN, Cause, ControlCommand, ControlState, FailoverMode, Phase, Region},
+    control::{AUTOMATIC_REGIONS_MIN, Cause, ControlCommand, ControlState, FailoverMode, Region},
     ids::{NodeId, RegionId},
     lease::is_majority,
     policy::DEFAULT_NAMESPACE,
@@ -133,6 +133,8 @@ pub fn predict(cluster: &Cluster, event: &Event) -> Forecast {
     match event {
         Event::Nothing | Event::Failover(_) => {}
         Event::NodesLost(nodes) => after.down_nodes.extend(nodes),
+        // Giving a region up does not stop it.
+        Event::ForcedFailover { region, .. } if cluster.cut_off.contains(region) => {}
         Event::SiteLost(site) | Event::ForcedFailover { region: site, .. } => after.down_sites.extend([site]),
         Event::SiteCutOff(site) => after.cut_off.extend([site]),
     }
@@ -151,7 +153,8 @@ pub fn predict(cluster: &Cluster, event: &Event) -> Forecast {
     if has_control_quorum {
         replay::run(&mut after.metadata, &live);
     }
-    let outcome = Outcome { before: &cluster.metadata, after: &after, live, has_control_quorum };
+    let outcome =
+        Outcome { before: &cluster.metadata, was_cut_off: &cluster.cut_off, after: &after, live, has_control_quorum };
     let homes = after.metadata.regions.values().map(|home| (home.id, outcome.home(home))).collect();
     Forecast { has_control_quorum, stopped_groups, homes }
 }
@@ -213,6 +216,8 @@ impl Cluster {
 /// The cluster after the replay.
 struct Outcome<'a> {
     before: &'a ControlState,
+    /// The sites that were cut off before the event, and so may have older metadata than `before`.
+    was_cut_off: &'a BTreeSet<RegionId>,
     after: &'a Cluster,
     /// The sites that run and reach each other.
     live: BTreeSet<RegionId>,
@@ -222,16 +227,18 @@ struct Outcome<'a> {
 impl Outcome<'_> {
     fn home(&self, home: &Region) -> Home {
         let known = self.before.regions.get(&home.id).unwrap_or(home);
-        // A region that is cut off does not learn of its failover.
-        let is_served_in_isolation = known.phase == Phase::Serving && self.serves_in_isolation(home.id);
+        let is_served_in_isolation = self.serves_in_isolation(home.id);
         let primary = match self.primary(home) {
             Err(_) if is_served_in_isolation => self.with_all_shards(home.id),
             primary => primary,
         };
         let former = known.handover().map_or_else(|| known.holders(), |handover| handover.holders.clone());
         let mut lost = former.iter().filter(|old| !self.live.contains(old) && primary.is_ok_and(|new| new != **old));
-        let may_lose_saves = lost.clone().next().is_some();
-        let may_undo_logouts = lost.any(|old| self.serves_in_isolation(*old) || !self.has_logouts_of(*old, home.id));
+        // It has nothing of what its successors have done.
+        let is_stale = primary == Ok(home.id) && self.has_missed_failover(known);
+        let may_lose_saves = is_stale || lost.clone().next().is_some();
+        let may_undo_logouts =
+            is_stale || lost.any(|old| self.serves_in_isolation(*old) || !self.has_logouts_of(*old, home.id));
         Home { primary, is_served_in_isolation, may_lose_saves, may_undo_logouts }
     }
 
@@ -263,7 +270,16 @@ impl Outcome<'_> {
 
     /// It then serves all sessions of which it is the primary, also those that it has taken over.
     fn serves_in_isolation(&self, region: RegionId) -> bool {
-        self.before.failover.serves_in_isolation && self.after.is_running(region) && self.lacks_lease(region)
+        let may_serve = |own: &Region| own.may_serve_in_isolation() || self.has_missed_failover(own);
+        self.before.failover.serves_in_isolation
+            && self.before.regions.get(&region).is_some_and(may_serve)
+            && self.after.is_running(region)
+            && self.lacks_lease(region)
+    }
+
+    /// A region goes by its own copy of the metadata, in which it is still primary if it was fenced while it was cut off.
+    fn has_missed_failover(&self, region: &Region) -> bool {
+        region.away && self.was_cut_off.contains(&region.id)
     }
 
     /// Whether some live region has confirmed each logout of a lost primary.

@@ -1,5 +1,5 @@
 use super::{Event::*, Outage::*, *};
-use crate::control::{Successors, Witness, sample_world};
+use crate::control::{Phase, Successors, Witness, sample_world};
 
 const NA: RegionId = RegionId(0);
 const EU: RegionId = RegionId(1);
@@ -83,6 +83,21 @@ fn a_region_in_isolation_also_serves_the_sessions_that_it_has_taken_over() {
     let mut cluster = Cluster { down_sites: [EU].into(), ..with_eu_failed_over() };
     cluster.metadata.failover.serves_in_isolation = true;
     assert_eq!(primaries(&cluster, SiteLost(THIRD)), [Ok(NA), Ok(NA)]);
+}
+
+#[test]
+fn a_region_serves_in_isolation_unless_it_has_learned_of_its_failover() {
+    let mut cluster = with_eu_failed_over();
+    cluster.metadata.failover.serves_in_isolation = true;
+    assert!(!predict(&cluster, &SiteCutOff(EU)).homes[&EU].is_served_in_isolation, "it was connected until now");
+
+    cluster.cut_off.insert(EU);
+    let stale = Home { primary: Ok(EU), is_served_in_isolation: true, may_lose_saves: true, may_undo_logouts: true };
+    assert_eq!(predict(&cluster, &SiteLost(NA)).homes[&EU], stale);
+    for event in [Nothing, ForcedFailover { region: EU, from: NA }] {
+        let home = predict(&cluster, &event).homes[&EU];
+        assert_eq!((home.primary, home.is_served_in_isolation), (Ok(NA), true), "{event:?}");
+    }
 }
 
 #[test]
