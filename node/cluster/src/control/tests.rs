@@ -2,6 +2,7 @@
 //! some of their nodes. These nodes run only the control group, so its leader grants the leases, as in format 12. Those of
 //! `complete` run everything.
 
+mod availability;
 mod complete;
 mod distances;
 mod drain;
