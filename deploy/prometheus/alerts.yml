@@ -184,6 +184,12 @@ groups:
         annotations:
           summary: "the {{ $labels.about }} is relayed"
           runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/links.md
+      - alert: SojournLinkDropsLargePackets
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="link_mtu"})
+        for: 5m
+        annotations:
+          summary: "the {{ $labels.about }} drops large packets"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/links.md
       - alert: SojournLinkLossy
         expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="link_lossy"})
         for: 15m

@@ -278,6 +278,7 @@ impl Running {
             out: config.other_regions.outbound_proxy.clone(),
             certificates: certificates.clone(),
             written: written.clone(),
+            ..ConnectOptions::default()
         };
         let (tracer, spans) = match &config.tracing.collector {
             Some(_) => {
@@ -370,6 +371,11 @@ impl Running {
         metrics.registry().register(Box::new(gatekeeper.connections().metric().clone()))?;
         certificate_ages::measure(&config, metrics.registry())?;
         disk_room::measure(config.data_dir.clone(), metrics.registry())?;
+        if config.is_dev {
+            let dev = prometheus::IntGauge::new("dev_cluster", "1 if `sojourn dev` runs the node. Absent otherwise.")?;
+            dev.set(1);
+            metrics.registry().register(Box::new(dev))?;
+        }
         self_checks::start(&node, &config, metrics.registry())?;
         let (sessions, registry) =
             (Arc::new(metrics.measured(gatekeeper.symptoms().clone())), metrics.registry().clone());

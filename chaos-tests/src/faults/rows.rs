@@ -103,7 +103,7 @@ pub const CONTRACT: &[Row] = &[
 pub const FURTHER: &[Row] = &[
     row("link-cut", 12, &[Impair(Links::Pair, Cut)], Contract::WAIT, "a link is cut for 12 s"),
     row("link-one-way", 12, &[Impair(Links::OneWay, Cut)], Contract::WAIT, "a link is cut one way for 12 s"),
-    row("large-packets-region", 20, &[Impair(Links::Region, Mtu(1200)), Bulk(1)], Contract::UNSTABLE_REGION, "all links of a region drop packets above 1200 bytes"),
+    row("large-packets-region", 20, &[Impair(Links::Region, Mtu(1200)), Bulk(1)], Contract::WAIT, "all links of a region drop packets above 1200 bytes"),
     row("link-reset", 1, &[Drop(Links::Pair, Reset)], Contract::WAIT, "the connections of a link break"),
     row("high-latency", 10, &[Impair(Links::Wan, DelayMs(400))], Contract::WAIT, "all links slow down to 400 ms for 10 s"),
     row("local-loss", 6, &[Impair(Links::LocalPeers, Loss(0.01))], Contract::WAIT, "a node's local links drop 1 % of packets"),

@@ -61,7 +61,7 @@ impl Table for Keys {
 /// The configuration has an error, or something keeps the node from running.
 pub fn run(args: &ServeArgs) -> anyhow::Result<()> {
     let given = Given::read(args.keys.given.clone(), args.config.as_deref().map(Path::new))?;
-    let config = given.node()?;
+    let config = config::NodeConfig { is_dev: args.parent.is_some(), ..given.node()? };
     if args.print_config {
         return super::output::print(&config::describe(&given, Some(&config.derived())));
     }

@@ -71,6 +71,8 @@ pub struct NodeConfig {
     pub zone: Option<String>,
     /// The directory for its data.
     pub data_dir: PathBuf,
+    /// Whether `sojourn dev` runs the node. No key sets it.
+    pub is_dev: bool,
     /// The number of worker threads; 0 for one per core.
     pub threads: usize,
     /// The region's number and name.
@@ -171,6 +173,7 @@ impl NodeConfig {
             // Kubernetes passes a missing label as an empty variable.
             zone: source.text("node.zone").filter(|zone| !zone.is_empty()),
             data_dir: source.text("node.data_dir").unwrap_or_default().into(),
+            is_dev: false,
             threads: source.number("node.threads"),
             world: source.read("region.world", forms::world_number),
             shard_count: source.number("region.shards"),

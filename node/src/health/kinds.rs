@@ -42,6 +42,7 @@ kinds! {
     CERTIFICATE: "certificate", "certificates", "SojournCertificateEnds", "5m", "a certificate expires soon or has expired: @";
     LINK_STALLED: "link_stalled", "links", "SojournLinkStalled", "1m", "the @ is stalled";
     LINK_RELAYED: "link_relayed", "links", "SojournLinkRelayed", "5m", "the @ is relayed";
+    LINK_MTU: "link_mtu", "links", "SojournLinkDropsLargePackets", "5m", "the @ drops large packets";
     LINK_LOSSY: "link_lossy", "links", "SojournLinkLossy", "15m", "the @ loses packets";
     DNS: "dns", "links", "SojournDnsFailing", "5m", "@ is failing or slow";
     LAG: "lag", "lag", "SojournCopiesOld", "1m", "high replication lag for the sessions of @";

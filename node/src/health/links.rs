@@ -1,4 +1,4 @@
-//! Links between nodes that are stalled, relayed or lossy, and failing DNS. A peer that does not answer at all is reported as down.
+//! Links between nodes that are stalled, relayed, lossy or drop large packets, and failing DNS. A peer that does not answer at all is reported as down.
 
 use super::{kinds, remedy};
 use sojourn_admin::SeenNode;
@@ -27,6 +27,13 @@ pub fn of_node(SeenNode { node, http, figures, .. }: &SeenNode) -> Vec<Finding> 
             format!("The {link} is down or drops large packets, and has been relayed through {relay} for {time}.");
         found.push(kinds::LINK_RELAYED.warning(&link, problem, sockets()));
     }
+    for (link, metric) in above("sojourn_link_small_packets_seconds", LASTING_SECONDS) {
+        let time = time(metric.value);
+        let problem = format!(
+            "The {link} drops large packets, and has used small ones for {time}: lower the MTU, or let ICMP through."
+        );
+        found.push(kinds::LINK_MTU.warning(&link, problem, remedy::on_machine(http, "ip link")));
+    }
     for (link, metric) in above("sojourn_link_packet_loss_ratio", LOSS_RATIO_MIN) {
         let problem = format!("The {link} loses {:.1}% of its packets.", metric.value * 100.0);
         found.push(kinds::LINK_LOSSY.warning(&link, problem, sockets()));
@@ -52,6 +59,7 @@ mod tests {
             r#"sojourn_link_stalled_seconds{peer="eu"} 12
 sojourn_link_relayed_seconds{peer="na-2",through="na-0"} 30
 sojourn_link_relayed_seconds{peer="eu",through="apac"} 5
+sojourn_link_small_packets_seconds{peer="apac"} 20
 sojourn_link_packet_loss_ratio{peer="apac"} 0.011
 sojourn_link_packet_loss_ratio{peer="eu"} 0.001
 sojourn_dns_failing{address="eu-1.test:7403",error="Try again"} 1"#,
@@ -59,6 +67,7 @@ sojourn_dns_failing{address="eu-1.test:7403",error="Try again"} 1"#,
         let expected = [
             "The link from na-1 to eu has been stalled for 12s: probes arrive, but replication does not.",
             "The link from na-1 to na-2 is down or drops large packets, and has been relayed through na-0 for 30s.",
+            "The link from na-1 to apac drops large packets, and has used small ones for 20s: lower the MTU, or let ICMP through.",
             "The link from na-1 to apac loses 1.1% of its packets.",
             "DNS is failing on na-1 for eu-1.test: Try again.",
         ];

@@ -1,7 +1,7 @@
 //! What is known about each link. Only an answer or an acknowledgement counts: it proves both directions, which an arriving frame
 //! does not.
 
-use super::{RemoteRoster, links::path::Path, packet_loss::PacketLoss, round_trip::RoundTrip};
+use super::{PacketSize, RemoteRoster, links::path::Path, packet_loss::PacketLoss, round_trip::RoundTrip};
 use parking_lot::Mutex;
 use sojourn_core::NodeId;
 use std::{collections::BTreeMap, time::Duration};
@@ -30,6 +30,8 @@ pub struct LinkState {
     pub relay: Option<(NodeId, Instant)>,
     /// Since when bulk data has made no progress although the peer answers.
     pub stalled_since: Option<Instant>,
+    /// Since when connections use small packets, because the route drops larger ones.
+    pub small_packets_since: Option<Instant>,
     /// What TCP has retransmitted.
     pub loss: PacketLoss,
     is_direct: bool,
@@ -39,7 +41,18 @@ pub struct LinkState {
 impl LinkState {
     fn new(answered: Instant) -> Self {
         let (unanswered_since, round_trip, relay, stalled_since, loss, is_direct, samples) = Default::default();
-        Self { answered, unanswered_since, round_trip, relay, stalled_since, loss, is_direct, samples }
+        let small_packets_since = None;
+        Self {
+            answered,
+            unanswered_since,
+            round_trip,
+            relay,
+            stalled_since,
+            small_packets_since,
+            loss,
+            is_direct,
+            samples,
+        }
     }
 }
 
@@ -78,6 +91,13 @@ impl LinkHealth {
     pub(super) fn note_packets(&self, peer: NodeId, sent: u32, lost: u32) {
         if let Some(link) = self.0.lock().get_mut(&peer) {
             link.loss.note(sent, lost, Instant::now());
+        }
+    }
+
+    pub(super) fn note_packet_size(&self, peer: NodeId, size: PacketSize) {
+        if let Some(link) = self.0.lock().get_mut(&peer) {
+            let since = link.small_packets_since.unwrap_or_else(Instant::now);
+            link.small_packets_since = (size == PacketSize::Small).then_some(since);
         }
     }
 

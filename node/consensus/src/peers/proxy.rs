@@ -1,11 +1,11 @@
 //! Outgoing connections to other regions, directly or through an HTTP CONNECT proxy (RFC 9110, 9.3.6).
 
-use super::dns::resolve;
+use super::{PacketSize, dns::resolve};
 use futures::stream::{FuturesUnordered, StreamExt};
-use std::{io, time::Duration};
+use std::{io, net::SocketAddr, time::Duration};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
+    net::{TcpSocket, TcpStream},
     time::{Instant, timeout, timeout_at},
 };
 
@@ -33,9 +33,9 @@ impl OutboundProxy {
     ///
     /// # Errors
     /// The address or the proxy cannot be reached, or the proxy refuses.
-    pub(super) async fn connect(&self, address: &str) -> io::Result<TcpStream> {
-        let Self::Proxy(proxy) = self else { return dial(address).await };
-        let mut stream = dial(proxy).await?;
+    pub(super) async fn connect(&self, address: &str, size: PacketSize) -> io::Result<TcpStream> {
+        let Self::Proxy(proxy) = self else { return dial(address, size).await };
+        let mut stream = dial(proxy, size).await?;
         stream.set_nodelay(true)?;
         stream.write_all(format!("CONNECT {address} HTTP/1.1\r\nHost: {address}\r\n\r\n").as_bytes()).await?;
         let head = read_head(&mut stream).await?;
@@ -49,18 +49,35 @@ impl OutboundProxy {
 
 /// Connects, within the caller's timeout. The system repeats a lost SYN only after one, three and seven seconds, which would prolong
 /// an outage by as much.
-async fn dial(address: &str) -> io::Result<TcpStream> {
+async fn dial(address: &str, size: PacketSize) -> io::Result<TcpStream> {
     let (addresses, mut attempts) = (resolve(address).await?, FuturesUnordered::new());
     loop {
         let (addresses, next) = (addresses.clone(), Instant::now() + REDIAL_EVERY);
         let limit = if attempts.is_empty() { Duration::MAX } else { ATTEMPT_TIMEOUT };
-        attempts.push(timeout(limit, async move { TcpStream::connect(&addresses[..]).await }));
+        attempts.push(timeout(limit, async move { connect_any(&addresses, size).await }));
         while let Ok(Some(attempt)) = timeout_at(next, attempts.next()).await {
             if let Ok(result) = attempt {
                 return result;
             }
         }
     }
+}
+
+/// Tries the addresses in their order.
+async fn connect_any(addresses: &[SocketAddr], size: PacketSize) -> io::Result<TcpStream> {
+    let connect = async |address: SocketAddr| {
+        let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+        size.apply(&socket)?;
+        socket.connect(address).await
+    };
+    let mut error = io::Error::new(io::ErrorKind::InvalidInput, "the host name has no address");
+    for address in addresses {
+        match connect(*address).await {
+            Ok(stream) => return Ok(stream),
+            Err(failed) => error = failed,
+        }
+    }
+    Err(error)
 }
 
 /// Reads the head of an HTTP request or response, and nothing after it.
@@ -94,7 +111,7 @@ mod tests {
             stream.write_all(answer).await.expect("a caller");
             head
         };
-        tokio::join!(proxy.connect("10.0.0.1:7403"), serving)
+        tokio::join!(proxy.connect("10.0.0.1:7403", PacketSize::Full), serving)
     }
 
     #[tokio::test]

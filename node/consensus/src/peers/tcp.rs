@@ -9,11 +9,12 @@ use super::{
     ConnectOptions, Enquiry, FRAMES_IN_FLIGHT_MAX, Inbound, Lane, LinkHealth, Network, NoAnswer, Receiver, Roster,
     handshake::{Identity, Purpose, Welcome, greet, greet_eagerly, read_message, tune_remote},
     packet_loss,
+    packet_size::{PacketSize, Route, Routes},
     remote_roster::{RemoteRoster, Traffic, UnknownRemote},
     tls::{Connection, explained},
 };
 use bytes::{Buf, Bytes};
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt};
 use parking_lot::Mutex;
 use sojourn_core::{NodeId, region::RegionState};
 use std::{
@@ -46,17 +47,22 @@ pub struct TcpNetwork {
     directory: Directory,
     calling: ConnectOptions,
     redials: Mutex<BTreeMap<(NodeId, Lane), Weak<watch::Sender<bool>>>>,
+    routes: Arc<Routes>,
 }
 
 impl TcpNetwork {
     /// A network that finds peers of this region in `roster` and opens connections according to `calling`.
     pub fn new(identity: Identity, roster: Arc<Roster>, calling: ConnectOptions) -> Self {
-        Self { directory: Directory::Region(identity, roster), calling, redials: Mutex::default() }
+        Self::over(Directory::Region(identity, roster), calling)
     }
 
     /// The same for nodes of other regions. Their numbers are those of [`RemoteRoster::number`].
     pub fn abroad(roster: Arc<RemoteRoster>, calling: ConnectOptions) -> Self {
-        Self { directory: Directory::World(roster), calling, redials: Mutex::default() }
+        Self::over(Directory::World(roster), calling)
+    }
+
+    fn over(directory: Directory, calling: ConnectOptions) -> Self {
+        Self { directory, calling, redials: Mutex::default(), routes: Arc::default() }
     }
 }
 
@@ -67,7 +73,15 @@ impl Network for TcpNetwork {
         let (redial, mut redials) = (Arc::default(), self.redials.lock());
         redials.retain(|_, redial| redial.strong_count() > 0);
         redials.insert((peer, lane), Arc::downgrade(&redial));
-        tokio::spawn(PeerConnection { directory, calling, peer, lane, receiver, redial }.run(frames));
+        let (route, routes) = (self.routes.to(peer), self.routes.clone());
+        let connection = PeerConnection { directory, calling, peer, lane, receiver, redial, route };
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                () = connection.run(frames) => {}
+                () = connection.test_route(&routes) => {}
+            }
+        });
         sender
     }
 
@@ -146,12 +160,14 @@ struct PeerConnection {
     receiver: Arc<dyn Receiver>,
     /// Whether the link layer wants a new connection.
     redial: Arc<watch::Sender<bool>>,
+    route: Arc<Route>,
 }
 
 struct Opened {
     stream: Connection,
     /// Whether the answer to the greeting was read.
     is_welcomed: bool,
+    packet_size: PacketSize,
 }
 
 /// Why a connection that the peer had accepted is no longer used.
@@ -171,7 +187,29 @@ fn accepted(welcome: Welcome) -> io::Result<()> {
 }
 
 impl PeerConnection {
-    async fn run(self, mut frames: mpsc::Receiver<Bytes>) {
+    /// Chooses the packet size for both lanes, and never ends. Inside a region, a redial most often means that the peer is busy.
+    async fn test_route(&self, all: &Routes) {
+        let (Directory::World(roster), Lane::Fast) = (&self.directory, self.lane) else {
+            return std::future::pending().await;
+        };
+        let mut before = PacketSize::Full;
+        loop {
+            let size = self.route.test_when_due(&self.calling, || roster.address(self.peer)).await;
+            roster.links.note_packet_size(self.peer, size);
+            if std::mem::replace(&mut before, size) != size {
+                let address = roster.address(self.peer).unwrap_or_default();
+                match size {
+                    PacketSize::Small => {
+                        tracing::warn!(address, "route drops large packets; using small ones");
+                        all.suspect();
+                    }
+                    PacketSize::Full => tracing::info!(address, "route carries large packets again"),
+                }
+            }
+        }
+    }
+
+    async fn run(&self, mut frames: mpsc::Receiver<Bytes>) {
         let (mut retry, mut refused, mut may_be_eager) = (RETRY_MIN, None, false);
         loop {
             let closed = self.serve(may_be_eager, &mut frames).await;
@@ -231,10 +269,15 @@ impl PeerConnection {
         }
         let address = self.directory.address(self.peer).ok_or_else(unknown)?;
         let purpose = self.directory.purpose(self.lane).ok_or_else(unknown)?;
-        let (called, limit) = ((&self.calling, address.as_str()), self.directory.timeout());
+        let (is_redial, packet_size) = (*self.redial.borrow(), *self.route.size.borrow());
+        if is_redial {
+            self.route.suspect();
+        }
+        let calling = ConnectOptions { packet_size, ..self.calling.clone() };
+        let (called, limit) = ((&calling, address.as_str()), self.directory.timeout());
         let is_remote = matches!(self.directory, Directory::World(_));
         // After an outage, one round trip can decide whether a lease is renewed in time.
-        let is_eager = may_be_eager && is_remote && *self.redial.borrow();
+        let is_eager = may_be_eager && is_remote && is_redial;
         let stream = if is_eager {
             greet_eagerly(called, purpose, limit).await?
         } else {
@@ -244,18 +287,17 @@ impl PeerConnection {
         if is_remote {
             tune_remote(stream.tcp(), self.lane);
         }
-        Ok(Opened { stream, is_welcomed: !is_eager })
+        Ok(Opened { stream, is_welcomed: !is_eager, packet_size })
     }
 
-    /// Opens another connection whenever that is wanted, until it succeeds.
-    async fn replacement(&self) -> Opened {
-        let mut redial = self.redial.subscribe();
+    /// Opens another connection whenever that is wanted or the route's packet size is no longer `used`, until it succeeds.
+    async fn replacement(&self, used: PacketSize) -> Opened {
+        let mut size = self.route.size.subscribe();
         loop {
-            drop(redial.wait_for(|is_wanted| *is_wanted).await);
             let connected = tokio::select! {
                 biased;
-                _cancelled = redial.wait_for(|is_wanted| !is_wanted) => continue,
-                connected = self.connect(true) => connected,
+                () = size.wait_for(|size| *size != used).map(drop) => self.connect(true).await,
+                connected = self.redialled() => connected,
             };
             match connected {
                 Ok(opened) => return opened,
@@ -264,9 +306,22 @@ impl PeerConnection {
         }
     }
 
+    /// The first attempt that the link layer wants and does not cancel.
+    async fn redialled(&self) -> io::Result<Opened> {
+        let mut redial = self.redial.subscribe();
+        loop {
+            drop(redial.wait_for(|is_wanted| *is_wanted).await);
+            tokio::select! {
+                biased;
+                _cancelled = redial.wait_for(|is_wanted| !is_wanted) => {}
+                connected = self.connect(true) => return connected,
+            }
+        }
+    }
+
     async fn carry(
         &self,
-        Opened { stream, is_welcomed }: &mut Opened,
+        Opened { stream, is_welcomed, packet_size }: &mut Opened,
         replaced: Option<Connection>,
         frames: &mut mpsc::Receiver<Bytes>,
     ) -> io::Result<Closed> {
@@ -284,7 +339,7 @@ impl PeerConnection {
                 biased;
                 // The peer sends nothing more, so any result means that the connection has ended.
                 _ended = back.read_u8() => Ok(Closed::Broken),
-                opened = self.replacement() => Ok(Closed::Replaced(opened)),
+                opened = self.replacement(*packet_size) => Ok(Closed::Replaced(opened)),
             }
         };
         tokio::select! {

@@ -1,6 +1,6 @@
 //! A connection between nodes, with or without TLS.
 
-use super::OutboundProxy;
+use super::{OutboundProxy, PacketSize};
 use crate::certificates::{Certificates, node_name, refusal};
 use sojourn_proto::wire::WrittenFormat;
 use std::{io, sync::Arc};
@@ -43,6 +43,8 @@ pub struct ConnectOptions {
     pub certificates: Option<Arc<Certificates>>,
     /// The version in which the region writes, and which this node therefore speaks.
     pub written: WrittenFormat,
+    /// How large packets may be.
+    pub packet_size: PacketSize,
 }
 
 impl ConnectOptions {
@@ -55,7 +57,7 @@ impl ConnectOptions {
         address: &str,
         tune: impl Fn(&TcpStream) -> io::Result<()>,
     ) -> io::Result<Connection> {
-        let stream = self.out.connect(address).await?;
+        let stream = self.out.connect(address, self.packet_size).await?;
         tune(&stream)?;
         let Some(certificates) = &self.certificates else { return Ok(Box::new(stream)) };
         match certificates.connector().connect(node_name(), stream).await {

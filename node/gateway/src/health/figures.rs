@@ -17,10 +17,11 @@ pub struct Figure {
 pub struct Figures(Vec<Figure>);
 
 /// The figures that the judge reads, and so those that nodes tell each other.
-const JUDGED: [&str; 18] = [
+const JUDGED: [&str; 20] = [
     "sojourn_certificate_expires_seconds",
     "sojourn_controller_unhealthy_seconds",
     "sojourn_data_directory",
+    "sojourn_dev_cluster",
     "sojourn_disk_bytes",
     "sojourn_disk_free_bytes",
     "sojourn_dns_failing",
@@ -28,6 +29,7 @@ const JUDGED: [&str; 18] = [
     "sojourn_lease_remaining_seconds",
     "sojourn_link_packet_loss_ratio",
     "sojourn_link_relayed_seconds",
+    "sojourn_link_small_packets_seconds",
     "sojourn_link_stalled_seconds",
     "sojourn_log_segments",
     "sojourn_memory_full",

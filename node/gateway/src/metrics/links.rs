@@ -17,6 +17,8 @@ pub(super) fn measure(make: &Maker<'_>, node: &RegionNode, remote: Option<&Remot
     let relayed = make.numbers("link_relayed_seconds", &["peer", "through"], help)?;
     let help = "For how long bulk data has made no progress although the peer answers. Absent otherwise.";
     let stalled = make.numbers("link_stalled_seconds", &["peer"], help)?;
+    let help = "For how long the link has used small packets, because its route drops larger ones. Absent otherwise.";
+    let small_packets = make.numbers("link_small_packets_seconds", &["peer"], help)?;
 
     let (own, regions) = (node.store.region(), remote.map(|remote| remote.regions.regions()).unwrap_or_default());
     let name = |peer: NodeId| match RemoteRoster::region_of(peer) {
@@ -35,6 +37,9 @@ pub(super) fn measure(make: &Maker<'_>, node: &RegionNode, remote: Option<&Remot
         raise(loss.with_label_values(&[peer]), link.loss.ratio);
         if let Some((relay, since)) = link.relay.and_then(|(relay, since)| Some((name(relay)?, since))) {
             raise(relayed.with_label_values(&[peer, relay]), since.elapsed().as_secs_f64());
+        }
+        if let Some(since) = link.small_packets_since {
+            raise(small_packets.with_label_values(&[peer]), since.elapsed().as_secs_f64());
         }
         if let Some(since) = link.stalled_since {
             raise(stalled.with_label_values(&[peer]), since.elapsed().as_secs_f64());

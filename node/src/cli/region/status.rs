@@ -12,7 +12,7 @@ use sojourn_gateway::{
 use std::collections::BTreeMap;
 
 /// The kinds of findings that the table does not show: a region serves despite them.
-const NETWORK_FINDINGS: [&str; 5] = ["lag", "link_stalled", "link_relayed", "link_lossy", "dns"];
+const NETWORK_FINDINGS: [&str; 6] = ["lag", "link_stalled", "link_relayed", "link_mtu", "link_lossy", "dns"];
 
 /// The regions, and the network problems of the one that is queried.
 #[derive(Serialize)]

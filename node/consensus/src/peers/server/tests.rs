@@ -3,9 +3,10 @@
 use super::*;
 use crate::{
     certificates::samples::{Authority, Says},
-    peers::{ConnectOptions, Enquiry, Network, TcpEnquiry, TcpNetwork, frame_format, tcp::RETRY_MIN},
+    peers::{ConnectOptions, Enquiry, Network, RemoteIdentity, TcpEnquiry, TcpNetwork, frame_format, tcp::RETRY_MIN},
 };
 use futures::future::BoxFuture;
+use sojourn_core::RegionId;
 use sojourn_proto::wire::FORMAT_VERSION;
 use sojourn_storage::env::RealEnv;
 use tokio::{io::AsyncWriteExt, sync::mpsc};
@@ -96,6 +97,71 @@ async fn frames_arrive_in_order_and_a_loss_is_told() {
     assert!(own.try_recv().is_err(), "nothing was lost");
     drop(way);
     assert!(matches!(heard.recv().await, Some(Inbound::Ended { from: NodeId(2), lane: Lane::Bulk })));
+}
+
+/// Forwards connections to `address`. One that has not agreed on small packets stops for good at its first large one.
+async fn black_hole(address: String) -> String {
+    const MTU: usize = 1_200;
+    let forward = async |near: TcpStream, address: String| -> io::Result<()> {
+        let is_small = socket2::SockRef::from(&near).tcp_mss()? as usize <= MTU;
+        let ((mut from, mut back), (mut replies, mut to)) =
+            (near.into_split(), TcpStream::connect(address).await?.into_split());
+        tokio::spawn(async move { tokio::io::copy(&mut replies, &mut back).await });
+        let mut buffer = vec![0; 4 * MTU];
+        loop {
+            match from.read(&mut buffer).await? {
+                0 => return Ok(()),
+                length if length > MTU && !is_small => std::future::pending().await,
+                length => to.write_all(&buffer[..length]).await?,
+            }
+        }
+    };
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let entrance = listener.local_addr().expect("an address").to_string();
+    tokio::spawn(async move {
+        while let Ok((near, _)) = listener.accept().await {
+            tokio::spawn(forward(near, address.clone()));
+        }
+    });
+    entrance
+}
+
+#[tokio::test]
+async fn only_a_route_that_drops_large_packets_gets_small_ones_on_both_lanes() {
+    let run = async |drops_large_packets: bool| {
+        let [na, eu] = [(0, "na", 1, "eu"), (1, "eu", 0, "na")].map(|(region, name, other, other_name)| {
+            let roster = Arc::new(RemoteRoster::new([(RegionId(other), other_name.to_owned())].into()));
+            roster.introduce(RemoteIdentity { world: 7, region, region_name: name.to_owned(), node: 1 });
+            roster
+        });
+        let ((their_ears, mut heard), (own_ears, mut own)) = (ears(), ears());
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("an address").to_string();
+        let server = first_node(their_ears.clone()).with_remote_regions(na, their_ears);
+        tokio::spawn(server.serve(listener, std::future::pending()));
+        let address = if drops_large_packets { black_hole(address).await } else { address };
+        eu.learn(RegionId(0), &[(NodeId(1), address)].into());
+        let (peer, network) =
+            (RemoteRoster::number(RegionId(0), NodeId(1)), TcpNetwork::abroad(eu.clone(), ConnectOptions::default()));
+        eu.links.note_answer(peer, Duration::ZERO);
+        let lanes = Lane::ALL.map(|lane| network.open(peer, lane, own_ears.clone()));
+        network.redial(peer, Lane::Bulk, true);
+        // The redial, and then one for each lane if the size changes.
+        let mut reconnects = 0;
+        while reconnects < 3
+            && let Ok(event) = tokio::time::timeout(Duration::from_secs(5), own.recv()).await
+        {
+            assert!(matches!(event, Some(Inbound::Reconnected { .. })), "{event:?}");
+            reconnects += 1;
+        }
+        for lane in &lanes {
+            lane.send(vec![7; 40_000].into()).await.expect("open");
+            let event = tokio::time::timeout(Duration::from_secs(5), heard.recv()).await;
+            assert!(matches!(event, Ok(Some(Inbound::Frame { bytes, .. })) if bytes.len() == 40_000));
+        }
+        (reconnects, eu.links.with(|links| links[&peer].small_packets_since.is_some()))
+    };
+    assert_eq!(tokio::join!(run(true), run(false)), ((3, true), (1, false)));
 }
 
 #[tokio::test]
