@@ -1,4 +1,4 @@
-//! Counts the existing sessions that stricter limits would end, lock out or keep from being saved.
+//! Counts the existing sessions that stricter limits would end, shorten, lock out or keep from being saved.
 
 use crate::api::SessionEffect;
 use sojourn_core::{Kind, Stamp, View, logins::user_of, policy::Policy};
@@ -10,6 +10,8 @@ pub struct Session<'a> {
     user: Option<&'a [u8]>,
     /// When its `max_lifetime` starts; `None` if that does not apply to it.
     created: Option<Stamp>,
+    /// 0 for none; `None` if the namespace's idle timeouts do not apply to it.
+    idle_timeout_ms: Option<u64>,
     bytes: u64,
     is_minted: bool,
 }
@@ -21,7 +23,13 @@ impl<'a> Session<'a> {
         let user = user_of(owner).filter(|_| is_session);
         let created = owner.and_then(|owner| owner.login.created_at).unwrap_or(view.incarnation.stamp);
         let created = (is_session && !is_minted && (is_saved || user.is_some())).then_some(created);
-        Self { user, created, bytes: view.bytes, is_minted }
+        Self {
+            user,
+            created,
+            idle_timeout_ms: is_session.then_some(view.idle_timeout_ms),
+            bytes: view.bytes,
+            is_minted,
+        }
     }
 }
 
@@ -31,6 +39,10 @@ pub struct Tally {
     now: Stamp,
     per_user_max: Option<u64>,
     lifetime_ms: Option<u64>,
+    idle_timeout_ms_max: Option<u64>,
+    /// What sessions without a TTL of their own have now, if they get less.
+    former_idle_timeout_ms: Option<u64>,
+    shortens_foreign_ids: bool,
     size_max: Option<u64>,
     sessions_max: Option<u64>,
     bytes_max: Option<u64>,
@@ -39,6 +51,8 @@ pub struct Tally {
     limits_unknown_users: bool,
     by_user: HashMap<Box<[u8]>, u64>,
     too_old: u64,
+    above_idle_max: u64,
+    with_former_idle_timeout: u64,
     too_large: u64,
     foreign: u64,
     sessions: u64,
@@ -58,6 +72,11 @@ impl Tally {
             per_user_max: stricter(|policy| policy.login_limits.sessions_per_user).filter(|_| finds_same_users),
             limits_unknown_users: !finds_same_users && new.login_limits.sessions_per_user > 0,
             lifetime_ms: stricter(|policy| policy.login_limits.lifetime_ms),
+            idle_timeout_ms_max: stricter(|policy| policy.idle_timeout_ms_max),
+            former_idle_timeout_ms: stricter(|policy| policy.idle_timeout_ms)
+                .map(|new| (new, default_idle_timeout_ms(old)))
+                .and_then(|(new, former)| (former == 0 || new < former).then_some(former)),
+            shortens_foreign_ids: stricter(|policy| policy.foreign_absolute_ms).is_some(),
             size_max: stricter(|policy| policy.size_bytes_max),
             sessions_max: stricter(|policy| policy.sessions_max),
             bytes_max: stricter(|policy| policy.bytes_max),
@@ -65,15 +84,21 @@ impl Tally {
             ..Self::default()
         };
         let limits = [tally.per_user_max, tally.lifetime_ms, tally.size_max, tally.sessions_max, tally.bytes_max];
-        (tally.refuses_foreign_ids || tally.limits_unknown_users || limits.iter().any(Option::is_some)).then_some(tally)
+        let idle_timeouts = [tally.idle_timeout_ms_max, tally.former_idle_timeout_ms];
+        let is_stricter = tally.refuses_foreign_ids || tally.shortens_foreign_ids || tally.limits_unknown_users;
+        (is_stricter || limits.iter().chain(&idle_timeouts).any(Option::is_some)).then_some(tally)
     }
 
-    pub fn add(&mut self, Session { user, created, bytes, is_minted }: Session<'_>) {
+    pub fn add(&mut self, Session { user, created, idle_timeout_ms, bytes, is_minted }: Session<'_>) {
         if let Some(user) = user.filter(|_| self.per_user_max.is_some()) {
             *self.by_user.entry(user.into()).or_default() += 1;
         }
         let ends = created.zip(self.lifetime_ms).map(|(created, ms)| created.saturating_add(ms));
         self.too_old += u64::from(ends.is_some_and(|ends| ends <= self.now));
+        if let Some(ms) = idle_timeout_ms {
+            self.above_idle_max += u64::from(self.idle_timeout_ms_max.is_some_and(|max| ms > max));
+            self.with_former_idle_timeout += u64::from(self.former_idle_timeout_ms == Some(ms));
+        }
         self.too_large += u64::from(self.size_max.is_some_and(|max| bytes > max));
         self.foreign += u64::from(!is_minted);
         self.sessions += 1;
@@ -93,6 +118,24 @@ impl Tally {
                 " above the limit: now for users who logged in during the last ten minutes, else at their next login",
             ),
             ("max_lifetime", self.lifetime_ms.map(|_| self.too_old), "Ends", " above that age, at the next write"),
+            (
+                "idle_timeout",
+                self.former_idle_timeout_ms.map(|_| self.with_former_idle_timeout),
+                "Ends none now, but shortens the idle timeout of",
+                " from the next save that sets no TTL",
+            ),
+            (
+                "idle_timeout_max",
+                self.idle_timeout_ms_max.map(|_| self.above_idle_max),
+                "Ends none now, but shortens the idle timeout of",
+                " from the next save",
+            ),
+            (
+                "foreign_absolute_timeout",
+                self.shortens_foreign_ids.then_some(self.foreign),
+                "Ends none now, but shortens the lifetime of",
+                " from the next write",
+            ),
             ("size_max", self.size_max.map(|_| self.too_large), "Rejects further saves of", " above that size"),
             ("max_sessions", self.sessions_max.map(|max| if_full(self.sessions, max)), full, ""),
             ("max_bytes", self.bytes_max.map(|max| if_full(self.bytes, max)), full, ""),
@@ -115,6 +158,14 @@ impl Tally {
                 .to_owned(),
         });
         effects.chain(uncounted).collect()
+    }
+}
+
+/// The idle timeout of a session whose client sets no TTL; 0 for none.
+fn default_idle_timeout_ms(policy: &Policy) -> u64 {
+    match policy.idle_timeout_ms_max {
+        0 => policy.idle_timeout_ms,
+        max => policy.idle_timeout_ms.min(max),
     }
 }
 
@@ -144,7 +195,8 @@ mod tests {
     use super::*;
     use sojourn_gateway::notation::change;
 
-    /// Ada has three sessions, Bob has one, and one is anonymous. They are 1 to 5 hours old and have 100 to 500 bytes.
+    /// Ada has three sessions, Bob has one, and one is anonymous. They are 1 to 5 hours old and have 100 to 500 bytes,
+    /// and idle timeouts of 0 to 4 hours.
     fn counted(setting: &str, from: &str, to: &str, complete: bool) -> Option<Vec<SessionEffect>> {
         const HOUR_MS: u64 = 3_600_000;
         let [old, new] = [from, to].map(|value| {
@@ -155,7 +207,8 @@ mod tests {
         let mut tally = Tally::new(&old, &new, 10 * HOUR_MS)?;
         for (at, user) in (1..).zip([Some("ada"), Some("ada"), Some("ada"), Some("bob"), None]) {
             let (user, created) = (user.map(str::as_bytes), Some((10 - at) * HOUR_MS));
-            tally.add(Session { user, created, bytes: at * 100, is_minted: at == 1 });
+            let idle_timeout_ms = Some((at - 1) * HOUR_MS);
+            tally.add(Session { user, created, idle_timeout_ms, bytes: at * 100, is_minted: at == 1 });
         }
         Some(tally.effects(complete))
     }
@@ -167,6 +220,11 @@ mod tests {
             ("max_sessions_per_user", "5", "2", 1),
             ("max_sessions_per_user", "5", "3", 0),
             ("max_lifetime", "none", "3h", 3),
+            ("idle_timeout", "none", "1h", 1),
+            ("idle_timeout", "2h", "1h", 1),
+            ("idle_timeout", "90m", "1h", 0),
+            ("idle_timeout_max", "none", "1h", 3),
+            ("foreign_absolute_timeout", "400d", "30d", 4),
             ("size_max", "1MiB", "400B", 1),
             ("max_sessions", "none", "5", 5),
             ("max_sessions", "none", "6", 0),
@@ -193,13 +251,15 @@ mod tests {
         }
         let mut tally = Tally::new(&Policy::default(), &new, 0).expect("stricter");
         assert_eq!(tally.effects(true), [], "there are no sessions");
-        tally.add(Session { user: None, created: None, bytes: 100, is_minted: false });
+        tally.add(Session { user: None, created: None, idle_timeout_ms: None, bytes: 100, is_minted: false });
         assert!(matches!(&tally.effects(true)[..], [SessionEffect { complete: false, .. }]));
     }
 
     #[test]
     fn looser_limits_read_no_sessions() {
-        for (setting, from, to) in [("max_sessions_per_user", "1", "2"), ("max_lifetime", "1h", "none")] {
+        for (setting, from, to) in
+            [("max_sessions_per_user", "1", "2"), ("max_lifetime", "1h", "none"), ("idle_timeout", "1h", "2h")]
+        {
             assert_eq!(counted(setting, from, to, true), None);
         }
     }
