@@ -59,7 +59,7 @@ Users, regions, migrations, keys, backups and the audit log have their own paths
 
 pub(super) async fn ready(node: Node, Query(query): Query<ReadinessQuery>) -> (StatusCode, String) {
     if let Some(reason) = node.control.as_ref().and_then(|control| control.exclusion()) {
-        return readiness(&[reason.to_owned()]);
+        return readiness(&[reason]);
     }
     if node.admin.host.is_stopping() {
         return readiness(&["this node is stopping".to_owned()]);
@@ -70,6 +70,10 @@ pub(super) async fn ready(node: Node, Query(query): Query<ReadinessQuery>) -> (S
         return readiness(&[reason.to_owned()]);
     }
     if !query.scope.eq_ignore_ascii_case("local") {
+        if node.admin.host.leases().is_first_awaited() {
+            let reason = "this node has just started, and is finding out whether its region was failed over";
+            return readiness(&[reason.to_owned()]);
+        }
         if let Some(reason) = why_no_lease(&node) {
             return readiness(&[format!("this node has no lease, because {reason}, and run `sojourn doctor`")]);
         }

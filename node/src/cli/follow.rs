@@ -39,6 +39,8 @@ pub enum Progress {
     },
     /// Nothing happens any more. This says what came of it.
     Over(String),
+    /// It cannot finish, for this reason.
+    Failed(String),
 }
 
 /// How often to look.
@@ -59,7 +61,7 @@ impl FollowArgs {
     /// Looks again and again until it is over, if somebody watches or waits. If a node does not answer, another one is asked.
     ///
     /// # Errors
-    /// No node has answered for minutes.
+    /// No node has answered for minutes, or the operation has failed.
     pub async fn run(
         self,
         client: &Client,
@@ -87,6 +89,7 @@ impl FollowArgs {
                     let done = most.saturating_sub(of.saturating_sub(done));
                     line(done, most, what, is_bar)
                 }
+                Ok(Progress::Failed(why)) => anyhow::bail!(why),
                 Err(error) if answered.elapsed() > PATIENCE => {
                     return Err(error).context("no progress information for five minutes");
                 }

@@ -143,6 +143,11 @@ fn regions(here: &str) -> Value {
     })
 }
 
+/// Has the first node say that `sojourn dev` runs it.
+pub fn run_by_dev(seen: &mut Seen) {
+    seen.nodes[0].figures = Figures::parse("sojourn_dev_cluster 1");
+}
+
 fn figures(region: &str) -> Figures {
     let others = REGIONS.iter().filter(|other| **other != region);
     let lags = others.map(|other| format!("sojourn_stream_lag_seconds{{region=\"{other}\",shard=\"0\"}} 0.2\n"));

@@ -5,6 +5,7 @@ use sojourn_admin::{
     Seen, SeenNode, SeenRegion,
     api::{RegionStatus, Regions},
 };
+use sojourn_cluster::control::lost_data_advice;
 use sojourn_core::{
     RegionId,
     control::FailoverMode,
@@ -117,6 +118,11 @@ impl View<'_> {
 
     fn of_region(&self, region: &RegionStatus, silence_ms: u64) -> Option<Finding> {
         let (name, world) = (&region.region, self.world);
+        // While it is not failed over, the real region may be running beside a second one of its name.
+        if region.without_data && region.away {
+            let forget = remedy::sojourn(&format!("region forget {}", remedy::word(name)), self.asked);
+            return Some(kinds::REGION_AWAY.critical(name, format!("{}.", lost_data_advice(name)), forget));
+        }
         let settles = || {
             let problem = format!(
                 "{name} is back and is reconciling its unreplicated writes; its sessions are still failed over."
@@ -280,6 +286,16 @@ mod tests {
     }
 
     #[test]
+    fn a_region_that_has_lost_its_data_is_not_back() {
+        let found = found(|world| {
+            let apac = &mut world.regions[2];
+            (apac.phase, apac.away, apac.without_data) = ("open".to_owned(), true, true);
+        });
+        assert!(found[0].problem.starts_with("apac has started without its data"), "{found:?}");
+        assert_eq!(found[0].remedy, "sojourn region forget apac --node 10.0.0.1:7402");
+    }
+
+    #[test]
     fn an_interrupted_retirement_is_resumed_and_not_failed_back() {
         let found = found(|world| (world.regions[2].phase, world.regions[2].draining) = ("returning".to_owned(), true));
         assert_eq!(found[0].remedy, "sojourn region retire apac --node 10.0.0.1:7402");
@@ -321,9 +337,7 @@ mod tests {
     #[test]
     fn a_region_that_is_cut_off_is_told_from_one_whose_voter_is_down() {
         let mut seen = healthy::world();
-        for member in &mut seen.regions[0].status.members {
-            member.addresses.http = "127.0.0.1:7402".to_owned();
-        }
+        healthy::run_by_dev(&mut seen);
         seen.regions[0].world.as_mut().expect("known").regions[1].silent_ms = Some(6_000);
         let judged = |seen: &Seen| judge(seen, &Thresholds::usual()).expect("known").remove(0);
         let cut = judged(&seen);
@@ -339,9 +353,7 @@ mod tests {
     #[test]
     fn a_lost_region_that_runs_is_connected_and_not_started() {
         let mut seen = healthy::world();
-        for member in &mut seen.regions[0].status.members {
-            member.addresses.http = "127.0.0.1:7402".to_owned();
-        }
+        healthy::run_by_dev(&mut seen);
         let apac = &mut seen.regions[0].world.as_mut().expect("known").regions[2];
         (apac.phase, apac.away, apac.silent_ms) = ("open".to_owned(), true, Some(27_000));
         apac.acting[0].region = "eu".to_owned();

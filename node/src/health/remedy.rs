@@ -1,7 +1,6 @@
 //! Commands that can be pasted into a shell. They do without `|`, which Nagios takes for the beginning of numbers.
 //!
-//! Nodes that others reach on the loopback only are those of `sojourn dev`, which has commands for what goes wrong in its world. The
-//! others are reached by `ssh`.
+//! `sojourn dev` has commands for what goes wrong in its cluster. Other nodes are reached by `ssh`, unless they are on the loopback.
 
 use crate::address::remote_host;
 use rustix::process::geteuid;
@@ -31,10 +30,15 @@ fn dev(arguments: &str, seen: &Seen) -> String {
     }
 }
 
+fn is_dev(seen: &Seen) -> bool {
+    seen.nodes.iter().any(|node| node.figures.named("sojourn_dev_cluster").next().is_some())
+}
+
 /// Starts a node.
 pub fn start(member: &Member, seen: &Seen) -> String {
     match remote_host(&member.addresses.http) {
-        None => dev(&format!("start {}", word(&member.node)), seen),
+        None if is_dev(seen) => dev(&format!("start {}", word(&member.node)), seen),
+        None => on_machine(&member.addresses.http, "sudo systemctl start sojourn"),
         Some(host) => format!("ssh {} sudo systemctl start sojourn", word(host)),
     }
 }
@@ -42,9 +46,9 @@ pub fn start(member: &Member, seen: &Seen) -> String {
 /// Sets the clock of a node's machine, whichever of the usual services looks after it.
 pub fn set_clock(member: &Member, seen: &Seen) -> String {
     let Member { node, addresses, .. } = member;
-    match remote_host(&addresses.http) {
-        None => dev(&format!("clock {}", word(node)), seen),
-        Some(_) => {
+    match is_dev(seen) {
+        true => dev(&format!("clock {}", word(node)), seen),
+        false => {
             on_machine(&addresses.http, "if ! sudo chronyc makestep; then sudo systemctl restart systemd-timesyncd; fi")
         }
     }
@@ -69,9 +73,8 @@ pub fn hurry(from: &str, to: &str, seen: &Seen, asked: &SeenRegion) -> String {
     dev_or_look(&format!("wan heal {}-{} --fully", word(from), word(to)), seen, asked)
 }
 
-/// Whoever asks on a node's own machine asks the loopback, in whatever world. So it is the nodes' addresses that count.
 fn dev_or_look(arguments: &str, seen: &Seen, asked: &SeenRegion) -> String {
-    match asked.status.members.iter().all(|member| remote_host(&member.addresses.http).is_none()) {
+    match is_dev(seen) {
         true => dev(arguments, seen),
         false => sojourn("region status --watch", asked),
     }
@@ -154,12 +157,16 @@ mod tests {
             member.addresses.http = "127.0.0.1:7412".to_owned();
         }
         let member = &region.status.members[1];
+        for command in [start(member, &seen), set_clock(member, &seen), connect_regions(&seen, &region)] {
+            assert!(!command.contains("sojourn dev"), "the loopback alone is no sign of it: {command}");
+        }
+        healthy::run_by_dev(&mut seen);
         assert_eq!(
             [start(member, &seen), set_clock(member, &seen)],
             ["sojourn dev start na-1", "sojourn dev clock na-1"]
         );
         assert_eq!(hurry("eu", "na", &seen, &region), "sojourn dev wan heal eu-na --fully");
-        seen.nodes[0].figures = Figures::parse("sojourn_data_directory{path=\"/tmp/w/na-0\"} 1");
+        seen.nodes[0].figures = Figures::parse("sojourn_dev_cluster 1\nsojourn_data_directory{path=\"/tmp/w/na-0\"} 1");
         assert_eq!(connect_regions(&seen, &region), "sojourn dev wan heal --data-dir /tmp/w");
         for command in [start(member, &seen), start_region("eu", &seen, &region), connect_regions(&seen, &region)] {
             crate::cli::written_commands::assert_taken(&command);

@@ -28,7 +28,8 @@ fn failures(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
         let failed = || stats.troubles.values().filter_map(|troubles| troubles.failed.as_ref());
         let (most, count) =
             (failed().max_by_key(|failed| failed.count)?, failed().map(|failed| failed.count).sum::<u64>());
-        let all = (stats.all.reads.per_s + stats.all.writes.per_s) * SECONDS;
+        // Rates are measured over a little more or less than that time, but there are only whole requests.
+        let all = ((stats.all.reads.per_s + stats.all.writes.per_s) * SECONDS).round();
         let percent = (100.0 * count as f64 / all.max(count as f64)).round();
         let (severity, share) = match percent {
             ..1.0 => (Severity::Warning, "under 1".to_owned()),
@@ -74,5 +75,16 @@ mod tests {
         healthy::stats(&mut seen).all.reads.per_s = 20_000.0;
         let Finding { severity, remedy, .. } = judged(&seen);
         assert_eq!((severity, remedy.as_str()), (Severity::Warning, "ssh 10.0.0.2 sudo systemctl start sojourn"));
+    }
+
+    #[test]
+    fn the_share_is_one_of_whole_requests() {
+        let mut seen = healthy::world();
+        let (stats, failed) =
+            (healthy::stats(&mut seen), Failed { count: 1, cause: Cause::Other, why: "late".to_owned() });
+        stats.troubles.entry("na-0".to_owned()).or_default().failed = Some(failed);
+        (stats.all.reads.per_s, stats.all.writes.per_s) = (0.133, 0.0);
+        let problem = judge(&seen, &Thresholds::usual()).expect("known").remove(0).problem;
+        assert_eq!(problem, "1 request failed in na in the last 10 seconds (100% of all requests): late.");
     }
 }

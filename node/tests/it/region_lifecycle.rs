@@ -170,3 +170,37 @@ fn an_upgraded_region_keeps_its_settings_and_is_told_which_logouts_are_at_risk()
     assert_eq!(advised(&cluster), [""; 0]);
     Ok(())
 }
+
+#[test]
+#[ignore = "waits for two forced failovers: run by .ci/full"]
+fn a_region_that_returns_is_ready_once_it_serves_and_is_refused_without_its_data() -> anyhow::Result<()> {
+    let mut cluster = Cluster::prepare(&crate::spec("na,eu", 1))?;
+    cluster.regions_mut().iter_mut().try_for_each(|region| region.start_node(0))?;
+    cluster.regions_mut().iter_mut().try_for_each(|region| region.wait_ready())?;
+    until("the cluster has bootstrapped", || cluster.get("/v1/regions")["regions"][1]["phase"] == "serving");
+    assert_eq!(cluster.served_at(eu(0), "SET session kept EX 3600"), "+OK");
+    cluster.wait_for_count(na(0), 1);
+    let lose_eu = |cluster: &mut Cluster| {
+        cluster.regions_mut()[1].kill(0)?;
+        until("the quorum is lost", || cluster.get("/v1/regions")["control"].is_null());
+        cluster.done(&["region", "failover", "eu", "--force", "--wait"]);
+        anyhow::Ok(())
+    };
+    let (http, peers) = (cluster.regions()[1].first().http, cluster.regions()[1].first().peers.to_string());
+
+    lose_eu(&mut cluster)?;
+    cluster.regions_mut()[1].start_node(0)?;
+    until("eu is ready", || http_get(http, "/readyz").is_ok_and(|(status, _)| status == 200));
+    assert_eq!(cluster.redis_at(eu(0), "EXISTS session"), ":1");
+
+    until("eu votes again", || cluster.get("/v1/regions")["control"]["voters"][1].is_object());
+    lose_eu(&mut cluster)?;
+    std::fs::remove_dir_all(cluster.regions()[1].first().data_dir())?;
+    cluster.regions_mut()[1].start_node(0)?;
+    let advice = "run `sojourn region forget eu` at a node of another region";
+    cluster.run(&["region", "add", "eu", &peers, "--wait"]).reports(1, &[advice]);
+    assert!(http_get(http, "/readyz").is_ok_and(|(status, text)| status == 503 && text.contains(advice)));
+    let doctor = cluster.run(&["doctor"]).out;
+    assert!(doctor.contains(advice) && !doctor.contains("is back"), "{doctor}");
+    Ok(())
+}

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::api::{AddRegion, Done, Draining, LogoutRisk, RegionChange, RegionName};
 use axum::{Json, http::StatusCode};
-use sojourn_cluster::control::NotAgreed;
+use sojourn_cluster::control::{NotAgreed, lost_data_advice};
 use sojourn_consensus::peers::RemoteRoster;
 use sojourn_core::{
     NodeId, RegionId,
@@ -39,9 +39,13 @@ async fn addition(node: &Node, new: &AddRegion) -> Answer<RegionChange> {
     if let ControlOutcome::Refused(refusal) = ControlState::clone(&state).apply(admission(node, new)?) {
         return Err(explained(NotAgreed::Refused(refusal), &state));
     }
+    let figures = control.view().await.figures;
+    if figures.as_ref().is_some_and(|figures| figures.without_data.contains(&id)) {
+        return Err(HttpError::new(StatusCode::CONFLICT, &format!("cannot add {name} again"), &lost_data_advice(name)));
+    }
     if new.witness {
         let is_its = |node: &NodeId| RemoteRoster::region_of(*node) == Some(id);
-        let answers = control.view().await.figures.is_some_and(|figures| !figures.silent_voters.iter().any(is_its));
+        let answers = figures.is_some_and(|figures| !figures.silent_voters.iter().any(is_its));
         return Ok(witness_addition(&state, new, answers));
     }
     let (has_joined, is_manual) = (state.regions.contains_key(&id), state.failover.mode == FailoverMode::Operator);

@@ -49,6 +49,9 @@ pub struct RegionStatus {
     /// Whether it was away so long that others may have dropped tombstones. It then needs a full resync.
     #[serde(default)]
     pub outlasted: bool,
+    /// Whether its nodes have started with empty data directories, so that it cannot rejoin.
+    #[serde(default)]
+    pub without_data: bool,
     /// How it can rejoin. `merge`: with its data. `copy`: by full resync; its unreplicated writes go to the conflict log. `copying`: resync
     /// in progress. `never`: it was forgotten.
     #[serde(default)]
@@ -202,6 +205,7 @@ impl RegionStatus {
             failback_after_ms: state.failback_hold_off_ms(region),
             diverged: region.diverged && !region.is_forgotten(),
             outlasted: false,
+            without_data: !region.is_forgotten() && figures.is_some_and(|it| it.without_data.contains(&region.id)),
             way_back: way_name(region.way_back).to_owned(),
             tombstones: match region.way_back {
                 WayBack::Copy { tombstones, .. } if tombstones > 0 => Some(tombstones),

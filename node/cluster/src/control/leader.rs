@@ -40,6 +40,9 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a change of the group's members may take before it is planned again.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// A region that is refused asks to join twice a second.
+const JOIN_REPEATED_WITHIN_MS: u64 = 5_000;
+
 /// A region nearby counts as reachable if it has answered within this time: regions are asked every two seconds.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 
@@ -319,7 +322,10 @@ impl ControlMember {
         let GroupFigures { node, term, voters, learners, followers, .. } = figures;
         let is_silent = |voter: &NodeId| followers.get(voter).is_some_and(|follower| !follower.lives());
         let silent_voters = voters.iter().copied().filter(is_silent).collect();
-        Figures { leader: node, term, voters, learners, silent_ms, silent_voters }
+        let mut refused = self.refused_join_ms.lock();
+        refused.retain(|_, at_ms| now_ms.saturating_sub(*at_ms) <= JOIN_REPEATED_WITHIN_MS);
+        let without_data = refused.keys().copied().collect();
+        Figures { leader: node, term, voters, learners, silent_ms, silent_voters, without_data }
     }
 }
 

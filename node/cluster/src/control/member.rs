@@ -87,6 +87,8 @@ pub(crate) struct ControlMember {
     pub seen: Mutex<Seen>,
     /// When a node of each region last asked something, in ms of the boot clock.
     pub asked_ms: Mutex<BTreeMap<RegionId, u64>>,
+    /// When this node last refused a region that asked to join under the name and number of a member, by the same clock.
+    pub refused_join_ms: Mutex<BTreeMap<RegionId, u64>>,
     /// Why the control group refuses to let this region join.
     pub complaint: Mutex<Option<String>>,
     /// Whether a change of the group's voters is under way.
@@ -173,6 +175,7 @@ impl ControlMember {
             sealed: Mutex::default(),
             seen: Mutex::default(),
             asked_ms: Mutex::default(),
+            refused_join_ms: Mutex::default(),
             complaint: Mutex::default(),
             changing: AtomicBool::new(false),
             distances: Mutex::default(),

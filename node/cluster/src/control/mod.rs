@@ -60,7 +60,7 @@ use member::ControlMember;
 use sojourn_consensus::raft::RaftServer;
 use sojourn_core::{
     RegionId, Stamp,
-    control::{Cause, ControlCommand, ControlOutcome, ControlState, Grant},
+    control::{Cause, ControlCommand, ControlOutcome, ControlState, Grant, Region},
 };
 use sojourn_storage::env::{WatchReceiver, spawn};
 use std::{
@@ -92,6 +92,15 @@ pub struct View {
     pub figures: Option<Figures>,
     /// Why the control group refuses to let this region join, if it does.
     pub complaint: Option<String>,
+}
+
+/// What to do about a region that has started again with empty data directories.
+pub fn lost_data_advice(name: &str) -> String {
+    format!(
+        "{name} has started without its data, and cannot rejoin under its old name. Once it is failed over, run `sojourn region \
+         forget {name}` at a node of another region. Then start it with empty data directories, a new `region.name` and a new \
+         `region.id`, and add it with `sojourn region add`"
+    )
 }
 
 impl Control {
@@ -128,16 +137,25 @@ impl Control {
     }
 
     /// Why clients should not be sent to this region, if the cluster exists and the region is not part of it.
-    pub fn exclusion(&self) -> Option<&'static str> {
-        let ControlMember { directory, here, .. } = &*self.member;
+    pub fn exclusion(&self) -> Option<String> {
+        let ControlMember { directory, here, known, host, .. } = &*self.member;
         let Some(state) = self.watch().borrow().clone() else {
             let exists =
                 directory.others().into_iter().any(|other| directory.location(other).is_some_and(|it| it.control > 0));
-            return exists
-                .then_some("this region has not joined the cluster: if it is new, admit it with `sojourn region add`; if it has lost its \
-                 data, run `sojourn region forget` on it and add it under a new name and number");
+            let name = &host.region().name;
+            let is_replaced = known.latest().is_some_and(|state| {
+                let is_other = |own: &Region| own.name == *name && self.member.mark().is_some_and(|it| it != own.mark);
+                state.regions.get(here).is_some_and(is_other)
+            });
+            return exists.then(|| match is_replaced {
+                true => lost_data_advice(name),
+                false => format!(
+                    "region {name} has not joined the cluster: admit it with `sojourn region add`, at a node of another region"
+                ),
+            });
         };
-        state.regions.get(here)?.is_forgotten().then_some("this region was removed from the cluster: stop its nodes")
+        let is_forgotten = state.regions.get(here)?.is_forgotten();
+        is_forgotten.then(|| "this region was removed from the cluster: stop its nodes".to_owned())
     }
 
     /// Starts taking part in the control group, after [`Self::recall`].

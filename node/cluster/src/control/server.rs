@@ -64,6 +64,11 @@ impl ControlMember {
         if let Some(refusal) = self.refusal_by_distance(&command).or_else(|| self.refusal_by_health(&group, &command)) {
             return Answer::Changed { outcome: ControlOutcome::Refused(refusal) };
         }
+        if let ControlCommand::Join { region, mark, name, .. } = &command
+            && group.machine().now().regions.get(region).is_some_and(|own| own.name == *name && own.mark != *mark)
+        {
+            self.refused_join_ms.lock().insert(*region, self.now_ms());
+        }
         let patience = self.patience(QUORUM_TIMEOUT, 2);
         let change = match encode_change(self.format(), &self.with_diagnosis(command, None)) {
             Ok(change) => change,

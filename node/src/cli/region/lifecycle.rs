@@ -81,7 +81,12 @@ pub async fn add(client: &Client, args: AddArgs) -> anyhow::Result<()> {
     client.call(operations::add_region(&new)).await?;
     output::print(&format!("{name} is admitted, and joins as soon as its nodes connect\n"))?;
     let look = async |client: &Client| {
-        let RegionChange { steps, done, .. } = client.call(operations::plan_region_addition(&new)).await?;
+        let RegionChange { steps, done, .. } = match client.call(operations::plan_region_addition(&new)).await {
+            Err(error) if error.downcast_ref().is_some_and(Refused::is_conflict) => {
+                return Ok(Progress::Failed(error.to_string()));
+            }
+            planned => planned?,
+        };
         Ok(match steps.get(done as usize) {
             Some(step) => Progress::Going { done, of: steps.len() as u64, what: step.clone() },
             None => Progress::Over(format!("{name} has joined the cluster")),

@@ -160,6 +160,8 @@ pub struct Figures {
     pub silent_ms: BTreeMap<RegionId, u64>,
     /// The voters that do not answer the leader.
     pub silent_voters: BTreeSet<NodeId>,
+    /// The regions whose nodes keep asking to join as new ones, because they have started without their data.
+    pub without_data: BTreeSet<RegionId>,
 }
 
 wire_enum!(Question {
@@ -194,7 +196,7 @@ wire_enum!(Answer {
     @13 82 => Version { version },
 });
 wire_struct!(Logged { last, state });
-wire_struct!(Figures { leader, term, voters, learners, silent_ms, @9 silent_voters });
+wire_struct!(Figures { leader, term, voters, learners, silent_ms, @9 silent_voters, @15 without_data });
 
 #[cfg(test)]
 mod tests {
