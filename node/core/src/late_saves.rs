@@ -91,11 +91,19 @@ pub enum Known {
 #[derive(Debug)]
 pub struct RecentDeletes<T> {
     capacity: usize,
-    /// By key hash: when the last one was learned, and what it ended.
-    last: BTreeMap<u64, (T, Basis)>,
+    /// By key hash.
+    last: BTreeMap<u64, Delete<T>>,
     order: VecDeque<(T, u64)>,
     /// Those that were learned until then may be missing.
     forgotten: Option<T>,
+}
+
+#[derive(Debug)]
+struct Delete<T> {
+    learned: T,
+    session: Basis,
+    /// A later session under the key, which a reply has shown before the replica has it.
+    successor: Option<Basis>,
 }
 
 impl<T: Copy + Ord> RecentDeletes<T> {
@@ -106,19 +114,30 @@ impl<T: Copy + Ord> RecentDeletes<T> {
 
     /// Notes that a session was deleted. The node may learn that from a reply before its replica does.
     pub fn note(&mut self, deleted: Basis, now: T) {
-        if self.last.get(&deleted.key_hash).is_some_and(|(_, known)| known.incarnation >= deleted.incarnation) {
+        if self.last.get(&deleted.key_hash).is_some_and(|known| known.session.incarnation >= deleted.incarnation) {
             return;
         }
         if self.order.len() >= self.capacity
             && let Some((learned, hash)) = self.order.pop_front()
         {
             self.forgotten = self.forgotten.max(Some(learned));
-            if self.last.get(&hash).is_some_and(|(last, _)| *last == learned) {
+            if self.last.get(&hash).is_some_and(|last| last.learned == learned) {
                 self.last.remove(&hash);
             }
         }
-        self.last.insert(deleted.key_hash, (now, deleted));
+        self.last.insert(deleted.key_hash, Delete { learned: now, session: deleted, successor: None });
         self.order.push_back((now, deleted.key_hash));
+    }
+
+    /// Notes that a reply has shown `successor` while the replica still has the session `replaced`. Later saves mean the successor.
+    pub fn note_replaced(&mut self, replaced: Basis, successor: Basis, now: T) {
+        if replaced.incarnation < successor.incarnation {
+            self.note(replaced, now);
+            let last = self.last.get_mut(&replaced.key_hash);
+            if let Some(last) = last.filter(|last| last.session.incarnation < successor.incarnation) {
+                last.successor = Some(successor);
+            }
+        }
     }
 
     /// Notes that the replica has changed without passing through each delete, as by a snapshot.
@@ -130,9 +149,10 @@ impl<T: Copy + Ord> RecentDeletes<T> {
     pub fn known_at(&self, arrived: T, key: &Key, record: Option<&Record>) -> Known {
         let last = self.last.get(&key.hash());
         match (last, record) {
-            (Some((learned, deleted)), _) if *learned > arrived => Known::Session(*deleted),
+            (Some(last), _) if last.learned > arrived => Known::Session(last.session),
             (_, Some(record)) if record.life == Life::Live => Basis::of(key, record)
-                .filter(|live| last.is_none_or(|(_, deleted)| deleted.incarnation < live.incarnation))
+                .filter(|live| last.is_none_or(|last| last.session.incarnation < live.incarnation))
+                .or(last.and_then(|last| last.successor).filter(|_| record.is_like_session()))
                 .map_or(Known::NoSession, Known::Session),
             // The save may mean a later session, which has not reached this replica yet.
             (_, Some(ended)) if self.forgotten < Some(arrived) => {
@@ -142,5 +162,26 @@ impl<T: Copy + Ord> RecentDeletes<T> {
             }
             _ => Known::Nothing,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{NamespaceId, samples::live_record};
+
+    #[test]
+    fn a_save_means_the_session_that_a_reply_has_shown_before_it_arrived() {
+        let key = Key::new(NamespaceId(0), b"session").expect("a key");
+        let (stale, mut deletes) = (Record { kind: Kind::String, ..live_record() }, RecentDeletes::new(8));
+        let old = Basis::of(&key, &stale).expect("a session");
+        let new = Basis::since(&key, old.incarnation + 1);
+        deletes.note_replaced(old, old, 1);
+        assert_eq!(deletes.known_at(2, &key, Some(&stale)), Known::Session(old));
+        deletes.note_replaced(old, new, 5);
+        assert_eq!(deletes.known_at(4, &key, Some(&stale)), Known::Session(old), "it has waited behind the read");
+        assert_eq!(deletes.known_at(6, &key, Some(&stale)), Known::Session(new));
+        deletes.note(new, 7);
+        assert_eq!(deletes.known_at(8, &key, Some(&stale)), Known::NoSession);
     }
 }

@@ -394,3 +394,31 @@ async fn a_full_disk_does_not_deny_a_write_whose_reply_was_lost() {
     play_script(Fault::None, |scenario| (scenario.shards, scenario.delay) = (1, Duration::from_millis(80)), script)
         .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_returning_region_saves_the_session_that_it_has_just_read() {
+    let script = async |run: &Arc<Run>| {
+        let [home, other, _] = regions(run);
+        let user = async |key: u32| {
+            let send =
+                |connection: &Connection, command: String| connection.send(Operation::Write, Home::In(home), &command);
+            send(&Connection::new(run, home), format!("SET {key} old EX 3600")).await;
+            run.until(run.scenario.fault_at + Duration::from_secs(10)).await;
+            let elsewhere = Connection::new(run, other);
+            send(&elsewhere, format!("DEL {key}")).await;
+            send(&elsewhere, format!("SET {key} new EX 3600")).await;
+            run.until(run.scenario.fault_at + Duration::from_secs(13) + key * Duration::from_millis(150)).await;
+            let returning = Connection::new(run, home);
+            let read = returning.send(Operation::Read, Home::In(home), &format!("GET {key}")).await?;
+            let saved = send(&returning, format!("SET {key} newer EX 3600")).await;
+            Some((read.concat(), saved.map(|reply| reply.concat())))
+        };
+        let pages = Vec::from_iter(join_all((0..30).map(user)).await.into_iter().flatten());
+        let is_saved = |page: &(String, Option<String>)| *page == ("new".to_owned(), Some("OK".to_owned()));
+        assert!(pages.len() >= 10 && pages.iter().all(is_saved), "{pages:?}");
+    };
+    let configure = |scenario: &mut Scenario| {
+        (scenario.lasts, scenario.delay) = (Some(Duration::from_secs(15)), Duration::from_millis(80));
+    };
+    play_script(Fault::RegionPartitioned, configure, script).await;
+}

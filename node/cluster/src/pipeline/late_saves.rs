@@ -94,7 +94,9 @@ impl Awaited {
         let Some(caller) = context.caller.as_ref().filter(|_| context.delay == Some(Delay::Outage)) else { return };
         for pair in queries.iter().zip(answers) {
             if let (Query::Get { key, .. }, Some(Answer::Record(found))) = pair {
-                caller.note_delayed_read(key, found.as_ref().map(|view| Basis::of_read(key, view)));
+                let found = found.as_ref().map(|view| Basis::of_read(key, view));
+                caller.note_delayed_read(key, found);
+                replica(host, key).zip(found).into_iter().for_each(|(sessions, found)| sessions.note_shown(key, found));
             }
         }
     }

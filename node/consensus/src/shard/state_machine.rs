@@ -208,6 +208,14 @@ impl Sessions {
         self.deletes.lock().note(session, Instant::now());
     }
 
+    /// Notes that a reply has shown this session under `key`. This replica may still have an earlier one.
+    pub fn note_shown(&self, key: &Key, shown: Basis) {
+        let state = self.state.read();
+        if let Some(own) = state.record(key).and_then(|record| Basis::of(key, &record)) {
+            self.deletes.lock().note_replaced(own, shown, Instant::now());
+        }
+    }
+
     /// How many sessions have been created in each namespace, of those that [`Self::turnover`] counts.
     pub fn created_in(&self) -> BTreeMap<NamespaceId, u64> {
         self.turnover.created_in()
