@@ -106,7 +106,10 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
             && let Some(demand) = self.demand(namespace, bytes, own_cost)
         {
             let scheduler = &self.server.backend.admission().scheduler;
-            let patience = self.patience_of(demand.priority, bytes);
+            // A new key may be a login that this replica still lacks, so its read waits like any other.
+            let reads_new_key = demand.priority == Priority::New
+                && call::find(self.parser.args(&self.input)).is_ok_and(priority::reads);
+            let patience = self.patience_of(if reads_new_key { Priority::Read } else { demand.priority }, bytes);
             if demand.refusable > 0
                 && late.is_some_and(|at| scheduler.refuses(namespace, demand.priority, at, patience))
             {
@@ -125,11 +128,9 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
     }
 
     /// For how long a request waits at least, instead of being refused. A client that goes on sending has to be refused sooner, or its
-    /// backlog would outlast the overload. A read of a new key waits too: the key may be a login that this replica still lacks.
+    /// backlog would outlast the overload.
     fn patience_of(&self, priority: Priority, bytes: usize) -> Duration {
-        let reads = || call::find(self.parser.args(&self.input)).is_ok_and(priority::reads);
-        let is_read = priority == Priority::Read || priority == Priority::New && reads();
-        if is_read && !self.has_pipeline(bytes) { READ_DEADLINE } else { Duration::ZERO }
+        if priority == Priority::Read && !self.has_pipeline(bytes) { READ_DEADLINE } else { Duration::ZERO }
     }
 
     /// Estimates how many requests have arrived.
