@@ -120,7 +120,11 @@ impl View<'_> {
         let (name, world) = (&region.region, self.world);
         // While it is not failed over, the real region may be running beside a second one of its name.
         if region.without_data && region.away {
-            let forget = remedy::sojourn(&format!("region forget {}", remedy::word(name)), self.asked);
+            let forget = format!("region forget {}", remedy::word(name));
+            let forget = match self.asked.name() == name {
+                true => format!("sojourn {forget} --node NODE_OF_ANOTHER_REGION"),
+                false => remedy::sojourn(&forget, self.asked),
+            };
             return Some(kinds::REGION_AWAY.critical(name, format!("{}.", lost_data_advice(name)), forget));
         }
         let settles = || {

@@ -200,6 +200,11 @@ fn a_region_that_returns_is_ready_once_it_serves_and_is_refused_without_its_data
     let advice = "run `sojourn region forget eu` at a node of another region";
     cluster.run(&["region", "add", "eu", &peers, "--wait"]).reports(1, &[advice]);
     assert!(http_get(http, "/readyz").is_ok_and(|(status, text)| status == 503 && text.contains(advice)));
+    for command in ["SET session late EX 3600", "SET new 1", "GET session"] {
+        let reply = cluster.redis_at(eu(0), command);
+        assert!(reply.starts_with("-CLUSTERDOWN"), "{command}: {reply}");
+    }
+    assert!(cluster.redis_at(na(0), "GET session").contains("kept"));
     let doctor = cluster.run(&["doctor"]).out;
     assert!(doctor.contains(advice) && !doctor.contains("is back"), "{doctor}");
     Ok(())

@@ -221,6 +221,12 @@ impl ControlMember {
         self.host.region().delegate.map(|delegate| delegate.mark)
     }
 
+    /// Whether the cluster knows this region with other data directories than it has now.
+    pub fn has_lost_data(&self) -> bool {
+        let Some((state, mark)) = self.known.latest().zip(self.mark()) else { return false };
+        state.regions.get(&self.here).is_some_and(|own| own.name == self.host.region().name && own.mark != mark)
+    }
+
     /// The data format of control group messages. A node may hear of grantors before it hears that the upgrade is finalized.
     pub fn format(&self) -> u8 {
         let has_grantors = self.known.latest().is_some_and(|known| known.has_grantors());

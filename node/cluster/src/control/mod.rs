@@ -60,7 +60,7 @@ use member::ControlMember;
 use sojourn_consensus::raft::RaftServer;
 use sojourn_core::{
     RegionId, Stamp,
-    control::{Cause, ControlCommand, ControlOutcome, ControlState, Grant, Region},
+    control::{Cause, ControlCommand, ControlOutcome, ControlState, Grant},
 };
 use sojourn_storage::env::{WatchReceiver, spawn};
 use std::{
@@ -138,16 +138,12 @@ impl Control {
 
     /// Why clients should not be sent to this region, if the cluster exists and the region is not part of it.
     pub fn exclusion(&self) -> Option<String> {
-        let ControlMember { directory, here, known, host, .. } = &*self.member;
+        let ControlMember { directory, here, host, .. } = &*self.member;
         let Some(state) = self.watch().borrow().clone() else {
             let exists =
                 directory.others().into_iter().any(|other| directory.location(other).is_some_and(|it| it.control > 0));
             let name = &host.region().name;
-            let is_replaced = known.latest().is_some_and(|state| {
-                let is_other = |own: &Region| own.name == *name && self.member.mark().is_some_and(|it| it != own.mark);
-                state.regions.get(here).is_some_and(is_other)
-            });
-            return exists.then(|| match is_replaced {
+            return exists.then(|| match self.member.has_lost_data() {
                 true => lost_data_advice(name),
                 false => format!(
                     "region {name} has not joined the cluster: admit it with `sojourn region add`, at a node of another region"
@@ -164,7 +160,9 @@ impl Control {
         let controllers = &member.controllers;
         controllers.spawn(MetadataCache { member: member.clone(), kept: member.known.version() });
         let plane: Weak<ControlMember> = Arc::downgrade(member);
-        let _first = metadata.control_plane.set(plane);
+        let _first = metadata.control_plane.set(plane.clone());
+        let has_lost_data = move || plane.upgrade().is_some_and(|member| member.has_lost_data());
+        let _first = member.host.has_lost_data.set(Box::new(has_lost_data));
         controllers.spawn(ControlReplica::new(member.clone()));
         controllers.spawn(MetadataWatch::new(member.clone()));
         controllers.spawn(ControlLeader::new(member.clone()));

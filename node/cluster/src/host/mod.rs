@@ -10,7 +10,7 @@ pub use options::NodeOptions;
 
 use crate::{
     backend::{
-        Unavailable,
+        RETRY_AFTER_MS, Unavailable,
         admit::memory_full::{MemoryFull, MemoryPressure},
         pauses::Pauses,
     },
@@ -63,6 +63,8 @@ pub struct Host {
     pub(crate) leases: Arc<Leases>,
     /// Routes requests for sessions of other regions; unset if there are none, or while they cannot be reached yet.
     pub(crate) router: OnceLock<Arc<SessionRouter>>,
+    /// Whether this region has started again with empty data directories. Set by the control group, which can tell.
+    pub(crate) has_lost_data: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
 }
 
 /// Why a node cannot go on.
@@ -83,6 +85,17 @@ impl Host {
     /// The clock, disk, randomness and task spawner that this node uses.
     pub fn env(&self) -> &Env {
         &self.env
+    }
+
+    /// The error for all clients' requests in a region that has lost its data. It has none of the namespaces' settings, which protect
+    /// logouts, and no other region would get what it stores.
+    pub(crate) fn refusal_without_data(&self) -> Option<Unavailable> {
+        let is_outside = self.router.get()?.world.borrow().is_none();
+        (is_outside && self.has_lost_data.get()?()).then(|| Unavailable::NotActing {
+            region: self.options.region.0,
+            name: self.options.region_name.clone(),
+            retry_after_ms: RETRY_AFTER_MS,
+        })
     }
 
     /// The region's number and name, and this node's number in it.

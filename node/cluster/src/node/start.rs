@@ -100,6 +100,7 @@ impl RegionNode {
             pauses: Arc::default(),
             shards: Shards::default(),
             router: OnceLock::new(),
+            has_lost_data: OnceLock::new(),
             until_handover: controllers.group(),
             ended: watch::Sender::new(None),
             env,

@@ -84,7 +84,9 @@ impl Pipeline {
         let (codec, reply) = (&self.codec, Reply::to_writes(self.observer.as_deref(), &commands));
         let (Store { host, migration, route, .. }, mut context) = (&codec.store, self.context());
         let awaited = Awaited::of_writes(host, &mut context, &mut commands);
-        let outcomes = if needs_codec(&host.region(), &mut commands) {
+        let outcomes = if let Some(error) = host.refusal_without_data() {
+            vec![Err(if context.caller.is_some() { error.of_write(false) } else { error }); commands.len()]
+        } else if needs_codec(&host.region(), &mut commands) {
             Box::pin(Self::within(codec.clone(), &context).write_encoded(commands)).await
         } else if migration.takes_writes(&commands) {
             reply.decode_outcomes(codec, 0, Box::pin(migration.write(&context, commands)).await)
@@ -107,8 +109,10 @@ impl Pipeline {
         early: Option<Early<Answer>>,
     ) -> Few<Result<Answer, Unavailable>> {
         let (codec, mut reply) = (&self.codec, Reply::to_reads(self.observer.as_deref(), &reads));
-        let (Store { migration, route, .. }, context) = (&codec.store, self.context());
-        let mut answers = if migration.takes_reads(&reads) {
+        let (Store { host, migration, route, .. }, context) = (&codec.store, self.context());
+        let mut answers = if let Some(error) = host.refusal_without_data() {
+            Few::from_elem(Err(error), reads.len())
+        } else if migration.takes_reads(&reads) {
             Box::pin(migration.read(&context, reads.into_vec())).await.into()
         } else {
             let early = early.as_ref().map(|early| {

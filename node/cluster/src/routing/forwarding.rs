@@ -15,6 +15,11 @@ pub(super) async fn forward(
     commands: &[Command],
 ) -> Result<Vec<Outcome>, WriteError> {
     let LeaderView { router, held, .. } = view;
+    // A region that the primary's cluster has not admitted lacks the namespaces' settings, so its save could undo a logout.
+    let is_in_cluster = || router.regions.client()?.directory.location(primary).map(|known| known.control > 0);
+    if router.world.borrow().is_none() && is_in_cluster() == Some(true) {
+        return Err(WriteError::NotLeader);
+    }
     until_leased(view).await?;
     router.reconcile_keys(held, &Vec::from_iter(commands.iter().flat_map(Command::keys))).await?;
     if !view.deadline.allows_write(&router.env) {
