@@ -5,6 +5,7 @@ mod growth;
 mod mint_keys;
 mod namespaces;
 mod slots;
+mod user_index;
 mod users;
 
 pub use crate::policy::{DEFAULT_NAMESPACE, DEFAULT_NAMESPACE_NAME};
@@ -12,6 +13,7 @@ pub use growth::SHARDS_MAX;
 pub use mint_keys::{KeyStep, OtherKey, SaidKeys};
 pub use namespaces::{Adopted, Contradiction, NamespaceDefaults};
 pub use slots::{SLOT_MOVES_MAX, SlotMoves, WantedMove};
+pub use user_index::VOLATILE_INDEX;
 
 use crate::{
     access::{self, User, UserRefusal, Users},
@@ -512,7 +514,11 @@ pub enum RegionRefusal {
 impl RegionState {
     /// Applies one change.
     pub fn apply(&mut self, command: RegionCommand) -> RegionOutcome {
-        self.change(command).unwrap_or_else(RegionOutcome::Refused)
+        let sets_policy = matches!(command, RegionCommand::SetNamespace { .. } | RegionCommand::AdoptNamespaces { .. });
+        let before = sets_policy.then(|| self.namespaces.clone());
+        let outcome = self.change(command).unwrap_or_else(RegionOutcome::Refused);
+        before.iter().for_each(|before| self.forget_outdated_indexes(before));
+        outcome
     }
 
     fn change(&mut self, command: RegionCommand) -> Result<RegionOutcome, RegionRefusal> {

@@ -8,7 +8,7 @@ use sojourn_core::{
     logins::{Unreadable, user_of},
     policy::{EXACT_LIFETIME_MS_MAX, FieldsFormat, Policy},
     query::{Cursor, Filter, Line, PAGE_COUNT_MAX},
-    region::RegionState,
+    region::{RegionState, VOLATILE_INDEX},
 };
 use std::{
     collections::BTreeSet,
@@ -27,7 +27,8 @@ const FIRST_PAGE: u64 = 16;
 
 /// Names the settings that sessions are indexed by. With more formats or keys, or fewer guest ids, the same path finds more users.
 pub(crate) fn indexed_by(policy: &Policy, format: u8) -> String {
-    let keys = if format >= UNREADABLE_SINCE { format!("[{}]", policy.session_keys) } else { String::new() };
+    let keys =
+        if format >= UNREADABLE_SINCE { format!("{VOLATILE_INDEX}[{}]", policy.session_keys) } else { String::new() };
     let formats = if policy.fields == FieldsFormat::Auto { "auto:" } else { "" };
     let guests: String = policy.guest_ids.ids.iter().flat_map(|id| [",", id]).collect();
     format!("{keys}{formats}{}{guests}", policy.user_path)

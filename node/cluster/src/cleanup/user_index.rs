@@ -25,7 +25,7 @@ use sojourn_core::{
     minted_ids::{self, Provenance},
     policy::{FieldsFormat, Policy},
     query::{Filter, Line},
-    region::{RegionCommand, RegionState},
+    region::{RegionCommand, RegionState, VOLATILE_INDEX},
     session_keys::SessionKeys,
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -121,6 +121,12 @@ impl Controller for UserIndex {
                 world => Some(world.map(|world| world.last_change_of_hands)),
             };
             let began @ Some(_) = epoch() else { return Ok(Next::Scheduled) };
+            // A change of the settings removes this note, even if the next one undoes that change.
+            let note = path.starts_with(VOLATILE_INDEX).then(|| format!("{VOLATILE_INDEX}in progress"));
+            if let Some(note) = &note {
+                paths.insert(id, note.clone());
+                self.metadata.change(RegionCommand::SetIndexedPaths { paths }).await?;
+            }
             sleep(SPREAD_TIME).await;
             for _ in 0..PASSES_MAX {
                 if !self.pass(id, &region.namespaces[&id].policy).await? {
@@ -129,7 +135,8 @@ impl Controller for UserIndex {
                 // What was read may have been an outdated replica.
                 sleep(SPREAD_TIME).await;
             }
-            if epoch() != began {
+            paths = host.region().indexed_paths.clone();
+            if epoch() != began || paths.get(&id) != note.as_ref() {
                 return Ok(Next::Scheduled);
             }
             paths.insert(id, path);

@@ -126,6 +126,13 @@ async fn no_revocation_succeeds_while_a_session_of_the_user_remains() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn settings_that_change_back_at_once_hide_no_session() {
+    let save_while_excluded =
+        [Step::SetKeys { pattern: 1 }, Step::Save { key: 0, value: 0 }, Step::SetKeys { pattern: 0 }];
+    check_history([&save_while_excluded[..], &[Step::Revoke { user: 7 }]].concat()).await;
+}
+
 /// Values, each with the user whom the application finds in it. Sojourn cannot read the last four.
 const VALUES: [(&[u8], Option<u8>); 9] = [
     (br#"{"id":7}"#, Some(7)),
