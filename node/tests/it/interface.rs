@@ -188,6 +188,8 @@ fn names(before: &str, answer: &Value, lines: &mut Lines) {
     match answer {
         Value::Object(fields) => {
             for (name, value) in fields {
+                // Its keys are the names of regions.
+                let name = if before.ends_with("region_clocks_ahead_ms.") { "*" } else { name };
                 names(&format!("{before}{name}."), value, lines);
                 lines.insert(format!("{before}{name}"));
             }
