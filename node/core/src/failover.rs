@@ -15,6 +15,9 @@ use crate::{
 };
 use std::collections::BTreeMap;
 
+/// A region without leases that answers, but has not reported after so many times the tolerated silence, cannot commit.
+const REPORT_WITHIN_SILENCES: u64 = 3;
+
 /// Since when regions have been able to get leases from this leader without interruption.
 ///
 /// A region that did not renew its lease is considered lost only if it could have renewed it. Times in which the
@@ -162,7 +165,12 @@ fn plan_step(state: &ControlState, home: &Region, observed: &Observed, patience:
             let answered = |region: &RegionId| handover.reports.contains_key(region);
             let is_fit = |region| answered(&region) && state.will_have_logouts(region, handover);
             let waited_ms = observed.since_change_ms(home.id);
-            let silent = state.members().filter(|region| !answered(&region.id));
+            // The last node of a region without a quorum answers probes for ever. No lease ends that wait, so the operator's
+            // command treats such a region like one that does not answer.
+            let is_overdue =
+                handover.cause != Cause::Lost && waited_ms >= REPORT_WITHIN_SILENCES * patience.silence_ms_max;
+            let is_awaited = |region: RegionId| !answered(&region) && (state.is_leased(region) || !is_overdue);
+            let silent = state.members().filter(|region| is_awaited(region.id));
             let silent_writers = Vec::from_iter(silent.filter(|region| observed.may_write(state, region, patience)));
             let silent_may_write = !silent_writers.is_empty();
             if handover.cause == Cause::Failback && !home.diverged {

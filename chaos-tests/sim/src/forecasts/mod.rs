@@ -8,7 +8,11 @@ mod cluster;
 use crate::{Plan, Report, ledger::Ledger, oracles::Findings, world::End, zones};
 use cluster::Sites;
 use futures::future::join_all;
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{
+    Rng, SeedableRng,
+    rngs::StdRng,
+    seq::{IndexedRandom, IteratorRandom},
+};
 use sojourn_core::{
     RegionId,
     forecast::{Event, Forecast, Home, Outage, predict},
@@ -82,7 +86,11 @@ impl Run {
                 break;
             }
         }
-        let waiting = forecast.outages().map(|(home, _)| home).find(|home| self.sites.is_lost(*home));
+        let waiting = forecast.outages().filter(|(home, why)| match why {
+            Outage::ShardsStopped | Outage::NoLease => self.sites.is_lost(*home),
+            _ => !self.sites.is_whole(*home),
+        });
+        let waiting = waiting.map(|(home, _)| home).choose(rng);
         let survivor = self.sites.regions().find(|region| self.sites.is_whole(*region));
         if let Some((region, from)) = waiting.zip(survivor) {
             self.check(&Event::ForcedFailover { region, from }).await;

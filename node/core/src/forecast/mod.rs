@@ -119,6 +119,9 @@ pub enum Outage {
     /// The primary is lost, and data residency or reconciliation rules out all others.
     #[error("no other region may take over")]
     NoSuccessor,
+    /// The primary is lost, and a failover needs a report from every shard of another region.
+    #[error("the failover waits for a region in which a group has no quorum")]
+    RegionDegraded,
     /// The primary runs.
     #[error("their primary gets no lease without a majority of the control group")]
     NoLease,
@@ -134,13 +137,14 @@ pub fn predict(cluster: &Cluster, event: &Event) -> Forecast {
         Event::Nothing | Event::Failover(_) => {}
         Event::NodesLost(nodes) => after.down_nodes.extend(nodes),
         // Giving a region up does not stop it.
-        Event::ForcedFailover { region, .. } if cluster.cut_off.contains(region) => {}
+        Event::ForcedFailover { region, .. } if !cluster.is_live(*region) => {}
         Event::SiteLost(site) | Event::ForcedFailover { region: site, .. } => after.down_sites.extend([site]),
         Event::SiteCutOff(site) => after.cut_off.extend([site]),
     }
     let stopped_groups = (0..).zip(&after.groups).filter(|(_, group)| !after.has_quorum(group)).map(|(at, _)| at);
     let stopped_groups = stopped_groups.collect();
     let live = BTreeSet::from_iter(after.metadata.sites().filter(|site| after.is_live(*site)));
+    let degraded = BTreeSet::from_iter(live.iter().copied().filter(|site| after.is_degraded(*site)));
     let mut has_control_quorum = after.has_control_quorum();
     match *event {
         Event::Failover(region) if has_control_quorum => replay::fence(&mut after.metadata, region),
@@ -151,7 +155,7 @@ pub fn predict(cluster: &Cluster, event: &Event) -> Forecast {
         Event::Nothing | Event::NodesLost(_) | Event::SiteLost(_) | Event::SiteCutOff(_) | Event::Failover(_) => {}
     }
     if has_control_quorum {
-        replay::run(&mut after.metadata, &live);
+        replay::run(&mut after.metadata, &live, &degraded);
     }
     let outcome =
         Outcome { before: &cluster.metadata, was_cut_off: &cluster.cut_off, after: &after, live, has_control_quorum };
@@ -206,6 +210,10 @@ impl Cluster {
         let mut voters = self.voters.iter().filter(|voter| voter.0 == site);
         let is_lost_witness = self.metadata.is_witness(site) && !voters.any(|voter| self.is_up(*voter));
         has_shard && !is_lost_witness && !self.down_sites.contains(&site) && !self.without_quorum.contains(&site)
+    }
+
+    fn is_degraded(&self, region: RegionId) -> bool {
+        self.groups.iter().any(|group| group.region == region && !self.has_quorum(group))
     }
 
     fn is_live(&self, site: RegionId) -> bool {
@@ -295,6 +303,12 @@ impl Outcome<'_> {
         let state = &self.after.metadata;
         let (sites, is_automatic) = (state.sites().count(), state.failover.mode == FailoverMode::Automatic);
         match () {
+            () if cause.is_some()
+                && self.has_control_quorum
+                && self.live.iter().any(|it| self.after.is_degraded(*it)) =>
+            {
+                Outage::RegionDegraded
+            }
             () if cause == Some(Cause::Operator { force: true }) && self.has_control_quorum => Outage::NoSuccessor,
             () if sites < AUTOMATIC_REGIONS_MIN => Outage::TooFewSites,
             () if !is_automatic => Outage::ManualFailover,

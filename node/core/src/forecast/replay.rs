@@ -17,17 +17,22 @@ const STEPS_MAX: usize = 1_000;
 /// The interval of the replayed heartbeats, in ms.
 const HEARTBEAT_MS: u64 = 1_000;
 
-/// Takes all automatic steps.
-pub(super) fn run(state: &mut ControlState, live: &BTreeSet<RegionId>) {
+/// Takes all automatic steps. The `degraded` ones among the live regions keep their leases, but cannot report.
+pub(super) fn run(state: &mut ControlState, live: &BTreeSet<RegionId>, degraded: &BTreeSet<RegionId>) {
     if state.members().all(|region| live.contains(&region.id) && region.handover().is_none()) {
         return;
     }
     let (liveness, heard_until_ms) = heartbeats(state, live);
     let now_ms = 2 * LEASE_MS_MAX;
+    let mut grants = Grants::new(0);
+    for region in degraded {
+        state.leasable_homes(*region).into_iter().for_each(|home| grants.note(home, *region, now_ms));
+    }
+    let reporters = live - degraded;
     let observed = Observed {
         now_ms,
         wall: 0,
-        grants: Grants::new(0),
+        grants,
         available_since_ms: 0,
         heard_ms: live.iter().map(|site| (*site, now_ms)).collect(),
         changed_ms: BTreeMap::new(),
@@ -36,7 +41,7 @@ pub(super) fn run(state: &mut ControlState, live: &BTreeSet<RegionId>) {
         let fence = liveness.find_failed(state, heard_until_ms).map(|(region, _)| fail_over(region, Cause::Lost));
         let planned = plan_handover(state, &observed, &FailoverTimeouts::default());
         // A fence can be accepted again without any effect, so it comes last.
-        let mut commands = answers(state, live).into_iter().chain(planned).chain(fence);
+        let mut commands = answers(state, &reporters).into_iter().chain(planned).chain(fence);
         if !commands.any(|command| is_applied(state, command)) {
             return;
         }
@@ -90,11 +95,11 @@ fn heartbeats(state: &ControlState, live: &BTreeSet<RegionId>) -> (Liveness, u64
     (liveness, beats * HEARTBEAT_MS)
 }
 
-/// What the live regions owe to the handovers in progress.
-fn answers(state: &ControlState, live: &BTreeSet<RegionId>) -> Vec<ControlCommand> {
+/// What these regions owe to the handovers in progress.
+fn answers(state: &ControlState, reporters: &BTreeSet<RegionId>) -> Vec<ControlCommand> {
     let mut commands = Vec::new();
     for home in state.regions.values() {
-        for region in state.members().map(|region| region.id).filter(|region| live.contains(region)) {
+        for region in state.members().map(|region| region.id).filter(|region| reporters.contains(region)) {
             let step = match &home.phase {
                 Phase::Fenced(handover) | Phase::Gathering(handover) if !handover.reports.contains_key(&region) => {
                     Step::Report { region, report: Report::new() }

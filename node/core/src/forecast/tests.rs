@@ -29,7 +29,7 @@ fn with_witness() -> Cluster {
 
 fn with_eu_failed_over() -> Cluster {
     let mut cluster = with_witness();
-    replay::run(&mut cluster.metadata, &[NA, THIRD].into());
+    replay::run(&mut cluster.metadata, &[NA, THIRD].into(), &[].into());
     assert_eq!(cluster.metadata.regions[&EU].phase, Phase::Open(Successors::one(NA)));
     cluster
 }
@@ -119,4 +119,16 @@ fn a_region_with_one_shard_left_is_not_failed_over() {
     cluster.groups.push(Group { voters: (3..=5).map(NodeId).collect(), ..cluster.groups[0].clone() });
     let forecast = predict(&cluster, &NodesLost(nodes(NA, 1..=2)));
     assert_eq!((forecast.homes[&NA].primary, forecast.stopped_groups), (Err(ShardsStopped), [0].into()));
+}
+
+#[test]
+fn a_region_with_a_stopped_shard_holds_up_a_failover_only_under_leases() {
+    let primary_of_eu = |mode, event| {
+        let mut cluster = Cluster { down_nodes: nodes(NA, 1..=2), ..regions(3, mode) };
+        cluster.groups.push(Group { voters: (3..=5).map(NodeId).collect(), ..cluster.groups[0].clone() });
+        cluster.voters.extend(nodes(THIRD, 4..=5));
+        primaries(&cluster, event)[1]
+    };
+    assert_eq!(primary_of_eu(FailoverMode::Automatic, SiteLost(EU)), Err(RegionDegraded));
+    assert_eq!(primary_of_eu(FailoverMode::Operator, ForcedFailover { region: EU, from: THIRD }), Ok(THIRD));
 }

@@ -13,7 +13,11 @@ pub(super) const fn seconds(count: u64) -> Duration {
 impl World {
     /// Three regions of `size` nodes, ready to lose one.
     pub(super) async fn complete(seed: u64, size: usize) -> Self {
-        let mut world = Self::new(seed, FailoverMode::Automatic);
+        Self::complete_with(seed, size, FailoverMode::Automatic).await
+    }
+
+    pub(super) async fn complete_with(seed: u64, size: usize, mode: FailoverMode) -> Self {
+        let mut world = Self::new(seed, mode);
         world.set_delay_ms(80);
         for region in 0..3 {
             world.start_region(region, size).await;
@@ -21,7 +25,7 @@ impl World {
         let is_ready = |state: &ControlState| {
             state.grantors.nodes.len() == 3 * size
                 && !state.grantors.has_older_leases
-                && (0..3).all(|region| state.is_leased(RegionId(region)))
+                && (0..3).all(|region| state.is_leased(RegionId(region)) == (mode == FailoverMode::Automatic))
         };
         world.until("all nodes grant leases", |world| world.all(is_ready)).await;
         tokio::time::sleep(seconds(3)).await;

@@ -81,6 +81,20 @@ async fn a_region_without_a_quorum_is_failed_over() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_last_node_of_a_region_does_not_hold_up_a_manual_failover() {
+    // Region 0 has no quorum. It is failed over itself, or is a bystander.
+    for (victim, force) in [(0, true), (1, false)] {
+        let mut world = World::complete_with(38, 3, FailoverMode::Operator).await;
+        world.crash_each(numbers(0).skip(1)).await;
+        tokio::time::sleep(seconds(10)).await;
+        world.control(21).fail_over(RegionId(victim), force, 0).await.expect("agreed");
+        tokio::time::sleep(seconds(15)).await;
+        assert_eq!(world.region(victim).holders().len(), 1, "{:?}", world.region(victim).phase);
+        world.crash_each(Vec::from_iter(world.running.keys().copied())).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_shorter_lease_takes_effect_once_the_longer_ones_have_ended() {
     for (wait, expected) in [(0, seconds(8)..seconds(20)), (13, seconds(3)..seconds(5))] {
         let world = World::complete(35, 1).await;
