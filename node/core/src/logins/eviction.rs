@@ -4,12 +4,6 @@ use super::sort_newest_first;
 use crate::query::Line;
 use std::cmp::Reverse;
 
-/// A login that another one follows this soon may be the first half of a double click.
-const DOUBLE_CLICK_MS: u64 = 5_000;
-
-/// What a session is used for this soon after its login belongs to that login.
-const LOGIN_REQUEST_MS: u64 = 1_000;
-
 /// Which of a user's sessions a login beyond the limit ends.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Eviction {
@@ -24,17 +18,10 @@ pub enum Eviction {
 pub fn excess_sessions(mut sessions: Vec<Line>, limit: usize, eviction: Eviction) -> Vec<Line> {
     sort_newest_first(&mut sessions);
     // The newest login always stays. Otherwise a busy device could keep its user from logging in on another.
-    if let (Eviction::LeastRecentlyUsed, [newest, older @ ..]) = (eviction, &mut sessions[..]) {
-        older.sort_by_key(|line| (is_abandoned(line, newest), Reverse(line.view.written)));
+    if let (Eviction::LeastRecentlyUsed, [_newest, older @ ..]) = (eviction, &mut sessions[..]) {
+        older.sort_by_key(|line| Reverse(line.view.written));
     }
     sessions.split_off(limit.min(sessions.len()))
-}
-
-/// A browser keeps only the cookie of the second click, so the first one's session is worth less than that of any idle device.
-fn is_abandoned(line: &Line, newest: &Line) -> bool {
-    let login = line.view.login_time();
-    newest.view.login_time().saturating_sub(login) < DOUBLE_CLICK_MS
-        && line.view.written.saturating_sub(login) < LOGIN_REQUEST_MS
 }
 
 #[cfg(test)]
@@ -75,8 +62,10 @@ mod tests {
     }
 
     #[test]
-    fn the_first_login_of_a_double_click_ends_before_an_idle_device() {
-        let sessions = [("phone", 0, 20), ("first click", 99, 99), ("second click", 100, 100)];
-        assert_eq!(ended(Eviction::LeastRecentlyUsed, 2, &sessions), ["first click"]);
+    fn a_login_just_before_the_newest_ends_only_if_it_is_the_least_recently_used() {
+        let ended_with_phone_used_at = |second| {
+            ended(Eviction::LeastRecentlyUsed, 2, &[("phone", 0, second), ("tablet", 99, 99), ("laptop", 100, 100)])
+        };
+        assert_eq!([20, 100].map(ended_with_phone_used_at), [["phone"], ["tablet"]]);
     }
 }
