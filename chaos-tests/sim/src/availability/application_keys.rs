@@ -57,3 +57,25 @@ async fn removing_the_last_member_erases_nothing_that_the_successor_has_acknowle
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lock_that_was_taken_during_a_failover_is_local_again_after_the_failback() {
+    play_script(
+        Fault::RegionReturns,
+        |_| {},
+        async |run| {
+            let take_and_release = async || {
+                let (user, began) = (User::new(run), run.now());
+                assert_eq!([user.send("SET lock me NX EX 20").await, user.send("DEL lock").await], ["OK", "1"]);
+                run.now() - began
+            };
+            take_and_release().await;
+            run.until(run.scenario.fault_at + seconds(35)).await;
+            assert!(take_and_release().await > run.scenario.delay && is_failed_over(run));
+            run.until(run.scenario.fault_at + seconds(75)).await;
+            take_and_release().await;
+            assert!(take_and_release().await < run.scenario.delay);
+        },
+    )
+    .await;
+}

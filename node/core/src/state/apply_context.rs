@@ -311,9 +311,21 @@ impl ApplyContext<'_> {
     }
 
     /// The home region of a session that is created under `key`: see [`Rules::migration_home`].
+    ///
+    /// A key that an acting primary creates again keeps its home, as it would without the failover. Otherwise a region's locks and
+    /// caches would stay abroad after its failback, for as long as they are reused.
     pub fn home_of(&self, key: &Key) -> Result<RegionId, Refusal> {
-        let Some(migrating) = self.command_rules.migration_home else { return self.home() };
-        let home = self.state.records.get(key).map_or(migrating, |record| record.home);
+        let former = self.state.records.get(key).map(|record| record.home);
+        let Some(migrating) = self.command_rules.migration_home else {
+            let state = &self.state;
+            let is_kept = |home: &RegionId| {
+                state.edition >= Edition::Format15
+                    && state.acts_for(*home).is_some()
+                    && state.residency.allows(state.region, key.namespace(), *home)
+            };
+            return former.filter(is_kept).map_or_else(|| self.home(), Ok);
+        };
+        let home = former.unwrap_or(migrating);
         self.state.acts_for(home).map(|_| home).ok_or(Refusal::Fenced { home, epoch: self.state.promised(home) })
     }
 

@@ -426,6 +426,7 @@ fn an_area_that_is_pinned_before_it_hears_of_a_reused_id_learns_its_new_home() {
     let [mut west, mut na] = [WEST, NA].map(|region| State::new(region, 1));
     run(&mut west, T, "s", set("west", Expiry::Default));
     copy(&west, &mut na);
+    na.edition = Edition::Format14;
     run(&mut na, T + 1, "any", Op::Assume { home: WEST, epoch: 5 });
     let mut sent = super::rights::does(&mut na, T + 2, "s", Op::Destroy);
     sent.extend(super::rights::does(&mut na, T + 3, "s", set("na", Expiry::Default)));

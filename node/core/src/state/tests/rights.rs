@@ -301,8 +301,25 @@ fn a_copy_of_who_acts_no_more_tells_what_it_wrote_or_counts_for_nothing() {
 }
 
 #[test]
+fn a_key_that_is_created_again_during_a_failover_returns_with_its_home() {
+    let (mut na, mut eu, _, _) = parted();
+    run(&mut eu, T + 5, "any", Op::Assume { home: NA, epoch: 5 });
+    does(&mut eu, T + 6, "s", Op::Destroy);
+    for id in ["s", "new"] {
+        does(&mut eu, T + 7, id, set("another", Expiry::Default));
+    }
+    assert_eq!(["s", "new"].map(|id| eu.record(&key(id)).expect("it lives").home), [NA, EU]);
+    run(&mut na, T + 8, "any", promise(NA, 6));
+    assert_eq!(tell(&mut na, EU, HomeEpochs::new(), held(&eu, NA, 6, T + 6)), Outcome::Count(1));
+    run(&mut na, T + 9, "any", Op::Assume { home: NA, epoch: 6 });
+    assert_eq!(value(&na, T + 9, "s"), Some("another".to_owned()));
+    assert!(na.orders(&key("s"), &na.record(&key("s")).expect("it lives")));
+}
+
+#[test]
 fn a_home_that_takes_over_again_hears_of_an_id_that_others_have_given_to_another_session() {
     let (mut na, mut eu, _, _) = parted();
+    eu.edition = Edition::Format14;
     run(&mut eu, T + 5, "any", Op::Assume { home: NA, epoch: 5 });
     does(&mut eu, T + 6, "s", Op::Destroy);
     does(&mut eu, T + 7, "s", set("another", Expiry::Default));

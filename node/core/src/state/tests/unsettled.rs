@@ -384,6 +384,7 @@ fn who_catches_up_for_a_home_learns_that_its_session_was_replaced_by_one_of_a_ho
             copy(&na, state, false);
         }
         // EU acts for NA, and begins another session under the id. Then both change hands.
+        eu.edition = Edition::Format14;
         run(&mut eu, T + 1, "any", Op::Assume { home: NA, epoch: 5 });
         does(&mut eu, T + 2, "s", Op::Destroy);
         does(&mut eu, T + 3, "s", set("another", Expiry::Default));
