@@ -10,6 +10,8 @@ use std::{collections::BTreeMap, time::Duration};
 pub struct LastChanges {
     pub leader: Option<Duration>,
     pub primary: Option<Duration>,
+    /// When a flapping link was last cut.
+    pub cut: Option<Duration>,
 }
 
 #[derive(Default)]
@@ -17,6 +19,10 @@ pub struct Changes {
     leaders: BTreeMap<(Node, ShardId), (u64, NodeId)>,
     primaries: BTreeMap<Node, u64>,
     last: LastChanges,
+}
+
+pub fn note_cut(run: &Run) {
+    run.changes.lock().last.cut = Some(run.now());
 }
 
 pub async fn watch(run: &Run) {

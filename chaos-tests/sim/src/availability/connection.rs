@@ -97,6 +97,11 @@ impl Connection {
         async { replied.await.unwrap_or(Err(Failure::NotSent)) }
     }
 
+    /// The node that the next command goes to.
+    pub fn node(&self) -> Option<Node> {
+        self.open().map(|(node, _)| node)
+    }
+
     /// Moves on to the next node if the connection has broken. `None` if all nodes of the region are down.
     fn open(&self) -> Option<(Node, mpsc::UnboundedSender<Call>)> {
         let (machine, calls) = &mut *self.link.lock();

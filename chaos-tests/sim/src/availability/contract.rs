@@ -50,6 +50,9 @@ const FAILBACK_WAIT: Duration = seconds(4);
 /// How long a silent region may hold up a shared connection, beyond the usual round trips of those in line.
 const BLOCKED_MAX: Duration = seconds(1);
 
+/// Part of the error for a late save.
+pub const DESTROYED: &str = "was destroyed";
+
 /// What a fault excuses.
 #[derive(Default)]
 struct Allowance {
@@ -79,7 +82,10 @@ pub fn judge<'a>(scenario: &Scenario, request: &'a Request, changes: LastChanges
     let allowed = allowed.and(Allowance { wait: FAILBACK_WAIT * u32::from(is_handed_over), ..Allowance::default() });
     let work = LOCAL_WORK + if request.operation == Operation::Move { MOVE_COMMIT } else { Duration::ZERO };
     let budget = work + round_trip * (request.round_trips(scenario) + allowed.round_trips) + allowed.wait;
-    if request.error.is_some() && !allowed.error || request.ended - request.first_in_line > budget {
+    // Only a save that has waited can be late, and only a fault makes it wait.
+    let may_seem_late = request.operation == Operation::RefillElsewhere && outage.is_some();
+    let may_fail = allowed.error || may_seem_late && request.failed_with(DESTROYED);
+    if request.error.is_some() && !may_fail || request.ended - request.first_in_line > budget {
         return Some(Symptom::Unserved(request, exposure));
     }
     let loses_node = scenario.fault.is_of_one_node() || scenario.second_fault_at.is_some();
@@ -168,7 +174,7 @@ fn allowance(scenario: &Scenario, request: &Request, outage: &Range<Duration>, c
             Allowance { round_trips: request.may_use_replicas(scenario).into(), ..Allowance::default() }
         }
         (Fault::Congestion, _) => of_congestion(scenario, request, outage),
-        (fault, _) if fault.is_of_one_link() => of_cut_link(scenario, request, outage),
+        (fault, _) if fault.is_of_one_link() => of_cut_link(scenario, request, outage, changes),
         // A new leader or primary recalls all read leases.
         _ if exposure == Exposure::Unrelated => {
             let is_leased = request.operation == Operation::RepeatedRead && scenario.consistency == Consistency::Strong;
@@ -206,10 +212,10 @@ fn of_congestion(scenario: &Scenario, request: &Request, outage: &Range<Duration
     }
 }
 
-fn of_cut_link(scenario: &Scenario, request: &Request, outage: &Range<Duration>) -> Allowance {
+fn of_cut_link(scenario: &Scenario, request: &Request, outage: &Range<Duration>, changes: LastChanges) -> Allowance {
     let relayed = RELAYED + 6 * scenario.delay;
-    // Cuts that are too brief to start a lasting relay each cost the same wait.
-    let cut = if scenario.fault == Fault::LinkFlapping { request.first_in_line } else { outage.start };
+    // Cuts that are too brief to start a lasting relay each cost the same wait, and a request can meet two.
+    let cut = changes.cut.map_or(outage.start, |cut| cut.max(request.first_in_line));
     let are_replicas_late = request.sent < cut + 2 * relayed || round_trip(scenario, request) > RENEWED_IN_TIME_MAX;
     let round_trips = u32::from(request.may_use_replicas(scenario) && are_replicas_late);
     let is_local = round_trips + request.round_trips(scenario) == 0;
@@ -333,7 +339,7 @@ mod tests {
             judge(
                 &scenario(Fault::RegionReturns),
                 &Request { first_in_line: ended, ended, is_multiplexed: true, ..read },
-                LastChanges { primary: Some(seconds(63).min(ended)), leader: None },
+                LastChanges { primary: Some(seconds(63).min(ended)), ..LastChanges::default() },
             )
             .is_none()
         };

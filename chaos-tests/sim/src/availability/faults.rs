@@ -72,6 +72,7 @@ async fn begin(run: &Arc<Run>, until: Duration) {
         Fault::LinkFlapping => {
             while run.now() < until {
                 cut_link(run, run.scenario.healthy_region());
+                super::changes::note_cut(run);
                 run.pause(500..2_500).await;
                 run.cluster.wan.heal();
                 run.pause(100..2_000).await;

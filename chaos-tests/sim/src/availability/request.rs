@@ -19,10 +19,14 @@ pub enum Operation {
     SharedWrite,
     /// Reads a key that no region has.
     Lookup,
+    /// Reads several keys at one moment. Another region's primary does that in a log entry.
+    Snapshot,
     /// A plain `SET` of a new key.
     Login,
     /// Another write of a new key.
     Create,
+    /// A plain `SET` of a key that was just deleted through another node: see "Refused cache refill" in the known issues.
+    RefillElsewhere,
     Logout,
     /// Takes or releases a lock that all regions compete for.
     Lock,
@@ -91,8 +95,9 @@ impl Request {
             // Scripts on one key take turns, which include their confirmation.
             Operation::Script => forward + recall + 3 * ack,
             Operation::Lookup => lookup,
+            Operation::Snapshot => lookup + ack,
             Operation::Login => ack,
-            Operation::Create => lookup + ack,
+            Operation::Create | Operation::RefillElsewhere => lookup + ack,
             Operation::Logout => (forward + ack).max(u32::from(scenario.consistency != Bounded)),
             // Finding a key that has just moved reads it, which waits for its last write's confirmation.
             Operation::Lock => 3 + recall + 2 * ack,
@@ -113,8 +118,8 @@ impl Request {
 
     /// Whether fresh replicas or read leases save it a round trip.
     pub fn may_use_replicas(&self, scenario: &Scenario) -> bool {
-        matches!(self.operation, Operation::RepeatedRead | Operation::Login | Operation::Lookup)
-            || self.operation == Operation::Create && scenario.consistency == Local
+        matches!(self.operation, Operation::RepeatedRead | Operation::Login | Operation::Lookup | Operation::Snapshot)
+            || matches!(self.operation, Operation::Create | Operation::RefillElsewhere) && scenario.consistency == Local
     }
 
     pub fn exposure(&self, scenario: &Scenario) -> Exposure {

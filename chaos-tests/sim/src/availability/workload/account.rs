@@ -4,6 +4,7 @@
 use crate::availability::{
     Run,
     connection::{Connection, Failure, Reply},
+    contract::DESTROYED,
     finding::Symptom,
     request::{Home, Operation},
     scenario::Node,
@@ -25,6 +26,8 @@ pub struct Account {
     expected: Reply,
     /// The result of a write with an unknown outcome. It may be applied at any time, so the user only reads from then on.
     in_doubt: Option<Reply>,
+    /// The node that got the last write.
+    writer: Option<Node>,
 }
 
 impl Account {
@@ -32,7 +35,15 @@ impl Account {
     pub fn at_home(run: &Arc<Run>, region: usize, read: String, initial: &[&str]) -> Self {
         // In the region with the fault, a fault of one node hits this one.
         let pool = [(); 2].map(|()| Connection::to(run, Node { region, ..run.scenario.victim }));
-        Self { run: run.clone(), pool, home: Home::In(region), read, expected: reply(initial), in_doubt: None }
+        Self {
+            run: run.clone(),
+            pool,
+            home: Home::In(region),
+            read,
+            expected: reply(initial),
+            in_doubt: None,
+            writer: None,
+        }
     }
 
     /// For a user's own part of a key that other regions write too.
@@ -52,6 +63,7 @@ impl Account {
         let result = join_all(attempts).await.pop().unwrap_or(Err(Failure::InDoubt));
         if let Err(Failure::Refused(error)) = &result
             && !OUTAGE_CODES.iter().any(|code| error.starts_with(code))
+            && !(operation == Operation::RefillElsewhere && error.contains(DESTROYED))
         {
             self.run.report(Symptom::NeedlessRefusal, format!("{commands}: {error}"));
         }
@@ -61,6 +73,12 @@ impl Account {
     /// Sends a write after which the read has to reply `after`.
     pub async fn write(&mut self, operation: Operation, commands: &str, after: &[&str]) {
         self.write_unless(operation, commands, after, |_| false).await;
+    }
+
+    /// The same for a plain `SET` after a delete.
+    pub async fn refill(&mut self, command: &str, after: &[&str]) {
+        let is_same_node = self.writer.is_none() || self.writer == self.pool[0].node();
+        self.write(if is_same_node { Operation::Create } else { Operation::RefillElsewhere }, command, after).await;
     }
 
     /// The same for a write that replies nil if its condition does not hold.
@@ -78,6 +96,7 @@ impl Account {
         if self.in_doubt.is_some() {
             return;
         }
+        self.writer = self.pool[0].node();
         let result = self.send(operation, commands).await;
         self.pool.swap(0, 1);
         let outcome = match result {
@@ -97,9 +116,12 @@ impl Account {
 
     /// Reads the data and judges it. Returns whether the read has succeeded.
     pub async fn check(&mut self) -> bool {
-        // A key that was deleted may have lost its tombstone, and a read of several keys can take a round trip more too.
-        let operation =
-            if self.expected == [""] || self.expected.len() > 1 { Operation::Lookup } else { Operation::Read };
+        let operation = match &self.expected[..] {
+            [_, _, ..] => Operation::Snapshot,
+            // A key that was deleted may have lost its tombstone.
+            [value] if value.is_empty() => Operation::Lookup,
+            _ => Operation::Read,
+        };
         let Ok(found) = self.send(operation, &self.read).await else { return false };
         if found != self.expected && Some(&found) != self.in_doubt.as_ref() {
             if self.is_durable() {

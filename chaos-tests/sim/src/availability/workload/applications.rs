@@ -71,7 +71,11 @@ fn lock_in_another_slot(run: &Run, cart: &str) -> String {
         let other = Slot::of(lock.as_bytes());
         other != slot && table.shard(other) == table.shard(slot)
     };
-    (0..u32::MAX).map(|number| format!("{{{number}}}{cart}lock")).find(fits).unwrap_or_default()
+    // The scripts of one slot take turns, so each cart's lock gets a slot of its own.
+    (u32::from(slot.number()) * 100..u32::MAX)
+        .map(|number| format!("{{{number}}}{cart}lock"))
+        .find(fits)
+        .unwrap_or_default()
 }
 
 /// One connection invalidates an entry, and the other fills it again as soon as that has been acknowledged.
@@ -83,7 +87,7 @@ async fn cache(run: &Arc<Run>, region: usize) {
         if account.number(0).is_some() {
             account.write(Logout, &format!("DEL {key}"), &[""]).await;
         }
-        account.write(Create, &format!("SET {key} {value} EX 300"), &[&value]).await;
+        account.refill(&format!("SET {key} {value} EX 300"), &[&value]).await;
         account.check().await;
     }
 }
