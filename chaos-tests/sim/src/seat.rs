@@ -60,7 +60,7 @@ pub struct Abroad {
     pub old_stores: Option<SimulatedStores>,
     /// Whether tombstone collection and anti-entropy run as seldom as in production.
     pub has_default_intervals: bool,
-    /// Whether the log has to take a backlog that arrives at once.
+    /// Whether the log has to take a backlog at once, or while a stalled disk prepares no further segment.
     pub has_large_log: bool,
 }
 

@@ -22,6 +22,7 @@ pub struct Changes {
 }
 
 pub fn note_cut(run: &Run) {
+    run.ledger.note(format_args!("CUT"));
     run.changes.lock().last.cut = Some(run.now());
 }
 

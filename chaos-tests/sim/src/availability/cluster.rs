@@ -109,7 +109,7 @@ impl Cluster {
                 },
                 old_stores: None,
                 has_default_intervals: true,
-                has_large_log: scenario.fault == Fault::Congestion,
+                has_large_log: matches!(scenario.fault, Fault::Congestion | Fault::StalledDisks | Fault::SlowDisks),
             };
             let seat = Seat {
                 region: RegionId(region as u16),
