@@ -178,8 +178,12 @@ impl Read<'_> {
         let is_hinted = view.record(key).is_none() && view.minted_in(key).is_none();
         let (asked, answer) = self.ask_candidates(primary).await;
         let is_unknown = matches!(answer, Ok(Answer::Seen { token: None, .. }));
-        // Only a recent request led there, and a third region may have created the key since.
-        if is_unknown && is_hinted {
+        // A third region may have created the key since the recent request that led there. Or since this replica's version: a region
+        // that has given the key's tombstone away grants a lease on its absence, which counts only with those of all others.
+        let may_be_outdated = || {
+            view.record(key).is_some() && view.in_transit(key).is_none() && view.consistency(key) == Consistency::Strong
+        };
+        if is_unknown && (is_hinted || may_be_outdated()) {
             return Ok(Progress::Continue(ReadStep::LookUp));
         }
         // The replica must not answer until it has caught up with this answer. Noting that every time would keep the replica of a busy

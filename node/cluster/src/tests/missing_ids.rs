@@ -87,6 +87,19 @@ async fn a_key_that_the_region_of_a_recent_write_lacks_is_looked_up_everywhere()
     assert_eq!(ask(&world, get).await, Ok(created));
 }
 
+#[tokio::test(start_paused = true)]
+async fn so_is_one_that_the_home_of_an_outdated_replica_has_given_away() {
+    let created = Answer::Seen { view: None, token: Some(Token::default()), age_ms: 0 };
+    let world = World::founded(75, 1).await;
+    let policy = Policy { consistency: Consistency::Strong, ..Policy::default() };
+    let change = RegionCommand::SetNamespace { name: "default".to_owned(), policy };
+    world.node(1).store.change_region(change).await.expect("changed");
+    world.connect(Arc::new(Others(created.clone())));
+    replicate(&world, Life::Dead { at: 1, collect_at: NEVER, expired: false }).await;
+    let get = Query::GetSince { key: key(7), projection: Projection::Whole, token: None };
+    assert_eq!(ask(&world, get).await, Ok(created));
+}
+
 /// Has the region remember that it has just sent a write of session 7 to another one.
 fn note_forwarded_write(world: &World, to: RegionId) {
     let node = world.node(1);
