@@ -133,6 +133,7 @@ impl FailOverPlan {
             let node = |number: &_| Some((RemoteRoster::region_of(*number)?, RemoteRoster::node_of(*number)));
             cluster.voters = figures.voters.iter().filter_map(node).collect();
             cluster.down_nodes = figures.silent_voters.iter().filter_map(node).collect();
+            cluster.infer_lost_quorums();
         }
         let planned = predict(&cluster, &Event::Failover(lost));
         let forced = predict(&cluster, &Event::ForcedFailover { region: lost, from: here });
@@ -195,5 +196,19 @@ mod tests {
         assert_eq!((without.homes, without.silent_ms), (vec![home("apac")], Some(70_000)));
         assert!(without.needs_force && !plan(None).needs_force, "without leases, only a running region can step down");
         assert_eq!(without.force_may_undo_logouts, Some(true));
+    }
+
+    #[test]
+    fn a_region_without_a_quorum_neither_steps_down_nor_takes_over() {
+        let state = sample_world(ControlState::default(), &["na", "eu", "apac"], None);
+        let number = |region, node| RemoteRoster::number(RegionId(region), NodeId(node));
+        let figures = Figures {
+            voters: (0..3).flat_map(|region| (1..=3).map(move |node| number(region, node))).collect(),
+            silent_voters: [number(0, 1), number(0, 2)].into(),
+            ..Figures::default()
+        };
+        let plan = |lost| FailOverPlan::of(&state, RegionId(lost), RegionId(2), Some(&figures), None);
+        assert!(plan(0).needs_force);
+        assert_eq!(plan(1).homes[0].to.as_deref(), Some("apac"));
     }
 }

@@ -53,13 +53,9 @@ impl Regions {
             cluster.voters.insert(node);
             cluster.down_nodes.extend(voter.silent.then_some(node));
         }
-        for RegionStatus { id, region, silent_ms, .. } in &self.regions {
-            if *silent_ms > Some(UNREACHABLE_AFTER_MS) {
-                cluster.down_sites.insert(RegionId(*id));
-            } else if self.has_lost_most_voters(region) {
-                cluster.without_quorum.insert(RegionId(*id));
-            }
-        }
+        let silent = self.regions.iter().filter(|region| region.silent_ms > Some(UNREACHABLE_AFTER_MS));
+        cluster.down_sites.extend(silent.map(|region| RegionId(region.id)));
+        cluster.infer_lost_quorums();
         cluster
     }
 

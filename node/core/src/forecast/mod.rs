@@ -187,6 +187,18 @@ impl Cluster {
         self
     }
 
+    /// For those who do not know the regions' own groups: one that has lost most of its voters has no quorum. Its last node is still
+    /// heard.
+    pub fn infer_lost_quorums(&mut self) {
+        let has_lost_most = |site: &RegionId| {
+            let voters = Vec::from_iter(self.voters.iter().filter(|voter| voter.0 == *site));
+            let down = voters.iter().filter(|voter| self.down_nodes.contains(voter)).count();
+            voters.len() > 1 && 2 * down > voters.len()
+        };
+        let lost = Vec::from_iter(self.metadata.members().map(|region| region.id).filter(has_lost_most));
+        self.without_quorum.extend(lost);
+    }
+
     fn is_up(&self, node: Node) -> bool {
         !self.down_sites.contains(&node.0) && !self.down_nodes.contains(&node)
     }
