@@ -30,9 +30,19 @@ pub enum Projection {
     /// As `Summary`, but [`View::written`] is when the session was last written or read, as far as the replica knows. Within a
     /// log entry, which all replicas must answer alike, it is when the session was last written.
     LastUse,
+    /// As `Whole`, for exports and checks: it does not count as a use of the session. See [`Self::inspection`].
+    Inspection,
 }
 
+/// The format since which [`Projection::Inspection`] is understood.
+const INSPECTION_SINCE: u8 = 15;
+
 impl Projection {
+    /// For a read of all fields that is not made for the session's user, in a region that writes this data format.
+    pub fn inspection(format: u8) -> Self {
+        if format >= INSPECTION_SINCE { Self::Inspection } else { Self::Whole }
+    }
+
     /// Whether it needs the session's fields. Without them, a read does not count as a use of the session's value.
     pub fn needs_fields(&self) -> bool {
         !matches!(self, Self::Summary | Self::LastUse)

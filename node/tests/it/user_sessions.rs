@@ -149,6 +149,9 @@ fn the_limit_can_spare_a_device_in_use_and_a_label_selects_sessions() {
     // Times are in ms. The limit comes last, so that it does not race with the use.
     std::thread::sleep(std::time::Duration::from_millis(5));
     expect(cluster, na(0), &[("SET phone sid|i:5;user_id|i:7; EX 3600", "+OK")]);
+    // Reads are recorded in tenths of a second. A check reads all sessions, but uses none.
+    std::thread::sleep(std::time::Duration::from_millis(200));
+    cluster.done(&["namespace", "check", "default"]);
     cluster.set_default(&[("max_sessions_per_user", "2")]);
     until("the limit is applied", || cluster.served_at(na(0), "SOJOURN.ENDED abandoned") == "limit");
     expect(

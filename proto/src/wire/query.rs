@@ -15,6 +15,7 @@ wire_enum!(Projection {
     @7 3 => Range { start, stop },
     @7 4 => LastUse,
     @12 5 => Ranks[ranks],
+    @15 6 => Inspection,
 });
 wire_struct!(Ranks { low, high, from_top, start, stop });
 wire_struct!(View {

@@ -49,7 +49,7 @@ const REVOKE_TIMEOUT: Duration = Duration::from_secs(3);
 pub async fn get(node: Node, Body(Find { namespace, id, values }): Body<Find>) -> Answer<Found> {
     let key = Key::new(node.namespace(&namespace)?.id, &unescape(&id))?;
     trace::name_session(&key);
-    let projection = if values { Projection::Whole } else { Projection::Summary };
+    let projection = if values { Projection::inspection(node.backend.written_format()) } else { Projection::Summary };
     let view = node.backend.read_session(key, projection).await?;
     let now = node.backend.now_ms();
     let shown = |view: Box<View>| Session::of((id, node.region_name(view.home)), &view, values, now);

@@ -219,7 +219,7 @@ pub async fn local_fields(
 ) -> Result<Option<Fields>, Unavailable> {
     let Ok(key) = Key::new(namespace, id) else { return Ok(None) };
     let query = match backend.written_format() >= LOGIN_SINCE {
-        true => Query::GetCopy { key, projection: Projection::Whole },
+        true => Query::GetCopy { key, projection: Projection::inspection(backend.written_format()) },
         false => Query::Get { key, projection: Projection::Whole },
     };
     let answer = backend.read_one(None, query).await?;

@@ -184,7 +184,8 @@ impl UserIndex {
 
     /// Returns whether the session had the wrong user or label.
     async fn index(&self, policy: &Policy, key: Key) -> Result<bool, Unavailable> {
-        let (store, query) = (&self.codec.store, Query::Get { key: key.clone(), projection: Projection::Whole });
+        let store = &self.codec.store;
+        let query = Query::Get { key: key.clone(), projection: Projection::inspection(store.written_format()) };
         let Some(view) = asking::as_session(only(store.read_directly(vec![Read { shard: None, query }]).await))? else {
             return Ok(false);
         };

@@ -18,8 +18,9 @@ pub enum Eviction {
 pub fn excess_sessions(mut sessions: Vec<Line>, limit: usize, eviction: Eviction) -> Vec<Line> {
     sort_newest_first(&mut sessions);
     // The newest login always stays. Otherwise a busy device could keep its user from logging in on another.
-    if let (Eviction::LeastRecentlyUsed, [_newest, older @ ..]) = (eviction, &mut sessions[..]) {
-        older.sort_by_key(|line| Reverse(line.view.written));
+    if let (Eviction::LeastRecentlyUsed, [newest, older @ ..]) = (eviction, &mut sessions[..]) {
+        // Uses since that login count alike, so that regions which check at different moments choose the same session.
+        older.sort_by_key(|line| Reverse(line.view.written.min(newest.view.login_time() + 1)));
     }
     sessions.split_off(limit.min(sessions.len()))
 }
@@ -59,6 +60,14 @@ mod tests {
         assert_eq!(ended(Eviction::LeastRecentlyUsed, 2, &sessions), ["tablet"]);
         assert_eq!(ended(Eviction::LeastRecentlyUsed, 1, &sessions), ["phone", "tablet"]);
         assert!(ended(Eviction::LeastRecentlyUsed, 4, &sessions).is_empty());
+    }
+
+    #[test]
+    fn checks_at_different_moments_end_the_same_one_of_two_busy_devices() {
+        for (phone, tablet) in [(101, 102), (103, 102)] {
+            let sessions = [("phone", 0, phone), ("tablet", 10, tablet), ("laptop", 100, 100)];
+            assert_eq!(ended(Eviction::LeastRecentlyUsed, 2, &sessions), ["phone"]);
+        }
     }
 
     #[test]

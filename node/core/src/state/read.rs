@@ -24,7 +24,7 @@ impl View {
     pub fn of(record: &Record, projection: &Projection, idle_deadline: Stamp) -> Result<Self, Refusal> {
         let fields = match (&record.body, projection) {
             (_, Projection::Summary | Projection::LastUse) => Fields::new(),
-            (Body::Hot(fields), Projection::Whole) => fields.clone(),
+            (Body::Hot(fields), Projection::Whole | Projection::Inspection) => fields.clone(),
             (Body::Hot(fields), Projection::Fields(names)) => {
                 let found = names.iter().filter_map(|name| Some((&**name, fields.get(name)?)));
                 Fields::from_slices(found.collect())
@@ -145,7 +145,7 @@ impl State {
         if self.is_revoked(key, record) {
             return (Answer::Record(None), None);
         }
-        if projection.needs_fields() {
+        if projection.needs_fields() && *projection != Projection::Inspection {
             last_use.set_read(now.saturating_sub(record.written));
         } else {
             last_use.set();

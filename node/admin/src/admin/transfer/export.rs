@@ -126,10 +126,10 @@ async fn read(
     namespace: NamespaceId,
     lines: Vec<Line>,
 ) -> Result<Vec<(PortableSession, String)>, HttpError> {
-    let world = node.backend.region().world;
+    let (world, projection) = (node.backend.region().world, Projection::inspection(backend.written_format()));
     let mut reads = Vec::with_capacity(lines.len());
     for line in &lines {
-        let query = Query::Get { key: Key::new(namespace, &line.id)?, projection: Projection::Whole };
+        let query = Query::Get { key: Key::new(namespace, &line.id)?, projection: projection.clone() };
         reads.push(Read { shard: None, query });
     }
     let answers = in_pieces(node, reads, |piece| backend.read(piece)).await;
@@ -153,7 +153,8 @@ async fn read_replica(
 ) -> Result<Option<PortableSession>, HttpError> {
     let (key, region) = (Key::new(namespace, &line.id)?, node.backend.region());
     let portable = |view: &View| PortableSession::of(&line.id, view, region.world);
-    let get = Query::Get { key: key.clone(), projection: Projection::Whole };
+    let projection = Projection::inspection(backend.written_format());
+    let get = Query::Get { key: key.clone(), projection: projection.clone() };
     if let Some(replica) = node.admin.host.sessions(region.slots.shard(key.slot()))
         && let Ok((Answer::Record(Some(mut view)), _)) = replica.query(node.backend.now_ms(), &get).await
         && (view.incarnation, view.version) >= (line.view.incarnation, line.view.version)
@@ -165,7 +166,7 @@ async fn read_replica(
     if node.backend.connectivity().is_cut_off() {
         return Ok(None);
     }
-    match backend.read_one(None, Query::GetCopy { key, projection: Projection::Whole }).await? {
+    match backend.read_one(None, Query::GetCopy { key, projection }).await? {
         Answer::Record(view) | Answer::Seen { view, .. } => Ok(view.as_deref().map(portable)),
         _ => Err(other_version()),
     }

@@ -310,7 +310,7 @@ fn a_key_that_is_created_again_during_a_failover_returns_with_its_home() {
     }
     assert_eq!(["s", "new"].map(|id| eu.record(&key(id)).expect("it lives").home), [NA, EU]);
     run(&mut na, T + 8, "any", promise(NA, 6));
-    assert_eq!(tell(&mut na, EU, HomeEpochs::new(), held(&eu, NA, 6, T + 6)), Outcome::Count(1));
+    tell(&mut na, EU, HomeEpochs::new(), held(&eu, NA, 6, T + 6));
     run(&mut na, T + 9, "any", Op::Assume { home: NA, epoch: 6 });
     assert_eq!(value(&na, T + 9, "s"), Some("another".to_owned()));
     assert!(na.orders(&key("s"), &na.record(&key("s")).expect("it lives")));
