@@ -200,6 +200,7 @@ impl Sites {
             let mut cluster = self.with_faults(reported.to_cluster());
             // From the majority's side, a region that is cut off looks like one that is down.
             cluster.down_sites.retain(|site| !self.cut_off.contains(site));
+            cluster.without_quorum.retain(|site| !self.cut_off.contains(site));
             cluster.down_nodes.retain(|node| !self.running_nodes(node.0).contains(node));
             cluster
         });
