@@ -13,8 +13,11 @@ use sojourn_core::{
 };
 
 /// The leader's clock. Everything that it has observed happened either at this time or at 0, which is longer ago than
-/// any timeout.
+/// any timeout but that for reports.
 const LEADER_NOW_MS: u64 = 1_000_000;
+
+/// With these, no report is ever overdue. That would have the effect of silence, which [`Silent`] covers.
+const TIMEOUTS: FailoverTimeouts = FailoverTimeouts { silence_ms_max: LEADER_NOW_MS / 2, asking_ms: 5_000 };
 
 /// The leases of a region. They are renewed whenever the control state allows it, and expire only by an action.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -84,7 +87,7 @@ pub fn lead(world: &mut World, silent: Silent) -> Option<()> {
 pub fn leader_command(world: &World, silent: Silent) -> Option<Interned<ControlCommand>> {
     let leases = PerRegion(world.regions.0.map(|region| region.leases));
     cached((world.control, leases, silent), |(control, leases, silent)| {
-        plan(&control, &observed(&control, &leases, silent), &FailoverTimeouts::default()).map(intern)
+        plan(&control, &observed(&control, &leases, silent), &TIMEOUTS).map(intern)
     })
 }
 
