@@ -44,3 +44,17 @@ fn a_login_changes_everything_or_nothing() {
     assert_eq!(after.owner.map(|owner| owner.user), Some(bytes("u")));
     assert_eq!(get(&state, T + 3, "{x}a"), None);
 }
+
+#[test]
+fn an_inspection_returns_the_value_but_is_no_use_of_the_session() {
+    use crate::{Answer, Projection, Query};
+    let mut state = State::new(RegionId(0), 1);
+    run(&mut state, T, "s", set("v", Expiry::Default));
+    let read = |now, projection| match state.query(now, &|_, _| None, &Query::Get { key: key("s"), projection }).0 {
+        Answer::Record(Some(view)) => view,
+        other => panic!("{other:?}"),
+    };
+    let whole = read(T + 1_000, Projection::Whole);
+    assert_eq!(read(T + 5_000, Projection::Inspection), whole);
+    assert_eq!(read(T + 6_000, Projection::LastUse).written, T + 1_000);
+}
