@@ -159,7 +159,7 @@ impl Key {
 
     /// The slot that the id hashes to.
     pub fn slot(&self) -> Slot {
-        Slot((self.position >> (HASH_BITS + NAMESPACE_BITS)) as u16)
+        Slot(slot_number_of(self.position) as u16)
     }
 
     /// The namespace.
@@ -198,6 +198,11 @@ impl Key {
 pub(crate) fn position(slot: Slot, namespace: NamespaceId, hash: u64) -> u64 {
     let namespace = Key::bits_of(namespace);
     u64::from(slot.0) << (HASH_BITS + NAMESPACE_BITS) | namespace << HASH_BITS | hash & ((1 << HASH_BITS) - 1)
+}
+
+/// The number of the slot that a position is in.
+pub(crate) fn slot_number_of(position: u64) -> usize {
+    (position >> (HASH_BITS + NAMESPACE_BITS)) as usize
 }
 
 /// Mixes eight bytes at a time, then applies MurmurHash3's 64-bit finalizer.

@@ -11,7 +11,7 @@ use super::{
 use crate::raft::{Loading, Unsaved, container, malformed, open_container};
 use sojourn_core::{
     Body, Fields, Key, NamespaceId, Record, State,
-    state::{Changes, Meta, Revocation, RevocationChanges, UserRevocations},
+    state::{Change, Changes, Meta, Revocation, RevocationChanges, UserRevocations},
 };
 use sojourn_proto::wire::{Wire, WireError, Writer, decode_all, decode_container, encode};
 use sojourn_storage::engine::{GroupRows, Rows};
@@ -83,6 +83,15 @@ fn head_of(record: &Record) -> Vec<u8> {
     head.into_bytes()
 }
 
+/// Fields on disk only have not changed.
+fn writes_fields(change: &Change) -> bool {
+    change.body && !change.record.as_deref().is_some_and(Record::is_cold)
+}
+
+fn fields_after(change: &Change) -> Option<&Fields> {
+    change.record.as_deref()?.fields()
+}
+
 /// The changes of a shard as of one log entry.
 pub(super) struct UnsavedSessions {
     /// The version in which they are written.
@@ -103,24 +112,18 @@ impl Unsaved for UnsavedSessions {
             (user_key(*namespace, user), revocation.as_ref().map(|revocation| container(self.version, revocation)))
         });
         let heads =
-            self.changes.iter().map(|(key, change)| (row_key(HEAD, key), change.record.as_deref().map(head_of)));
-        // Fields on disk only have not changed.
-        let written = self
-            .changes
-            .iter()
-            .filter(|(_, change)| change.body && !change.record.as_deref().is_some_and(Record::is_cold));
-        let written = written
-            .map(|(key, change)| (key, change.base.as_deref(), change.record.as_deref().and_then(Record::fields)));
+            self.changes.iter().map(|(key, change)| (row_key(HEAD, &key), change.record.as_deref().map(head_of)));
         let has_blocks = |fields: &&Fields| self.version >= BLOCKS_SINCE && fields.layout_hash().is_some();
         let mut blocks = BlockRows::default();
-        for (key, base, fields) in written.clone() {
-            let fields = fields.filter(has_blocks);
+        for (key, change) in self.changes.of_large_sessions().filter(|(_, change)| writes_fields(change)) {
+            let (base, fields) = (change.base.as_deref(), fields_after(change).filter(has_blocks));
             if base.is_some() || fields.is_some() {
                 blocks.replace(&self.stored, key, base.and_then(Record::fields), fields)?;
             }
         }
-        let fields = written.map(move |(key, _, fields)| {
-            (row_key(FIELDS, key), fields.filter(|fields| !fields.is_empty() && !has_blocks(fields)).map(encode))
+        let fields = self.changes.of_fields().filter(|(_, change)| writes_fields(change)).map(move |(key, change)| {
+            let fields = fields_after(&change).filter(|fields| !fields.is_empty() && !has_blocks(fields));
+            (row_key(FIELDS, &key), fields.map(encode))
         });
         Ok(Box::new(meta.into_iter().chain(users).chain(heads).chain(fields).chain(blocks.into_rows())))
     }

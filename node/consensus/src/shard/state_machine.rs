@@ -303,6 +303,7 @@ impl Machine for Sessions {
         let (outcomes, is_confined) = {
             let mut state = self.state.write();
             let residency = state.residency().version;
+            state.prefetch(commands.iter().map(|command| &command.key));
             if !state.cold_for_commands(&commands).is_empty() {
                 return Err(Step::Entry(Entry { version, stamp, commands }));
             }
@@ -381,8 +382,7 @@ impl Machine for Sessions {
     fn settle(&self, saved: bool) {
         if saved {
             let written = self.state.write().saved();
-            let mut written = Arc::into_inner(written).unwrap_or_default().into_iter();
-            let step = move || written.by_ref().take(DISCARDED_AT_ONCE).count() > 0;
+            let step = Arc::into_inner(written).unwrap_or_default().discard_in_steps(DISCARDED_AT_ONCE);
             self.spawn.discard_in_steps(Box::new(step));
         } else {
             self.state.write().not_saved();

@@ -104,6 +104,7 @@ impl Touches {
     /// Whether all of `commands` have to be logged.
     pub fn need_log(&self, now: Stamp, state: &RwLock<State>, commands: &[Command]) -> bool {
         let (known, state) = (self.known(), state.read());
+        state.prefetch(commands.iter().map(|command| &command.key));
         !commands.is_empty() && commands.iter().all(|command| known.plan(now, &state, command).is_none())
     }
 
@@ -141,6 +142,7 @@ impl Touches {
         let mut positions = Vec::from_iter(keys.clone().map(Key::position));
         positions.sort_unstable();
         let (mut held, state, mut ahead) = (self.held.write(), state.read(), BTreeMap::new());
+        state.prefetch(keys.clone());
         for (key, (record, touched)) in keys.filter_map(|key| Some((key, state.times_of(key)?))) {
             let gets_grace = !state.plants.has(Bug::WritesEndGrace) || record.idle_deadline <= now;
             // After the write, this leader counts as knowing the session's deadline. So that has to be logged now. A touch may be

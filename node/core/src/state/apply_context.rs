@@ -412,7 +412,8 @@ impl ApplyContext<'_> {
             None => index.insert(key, &record),
         }
         let is_unchanged = before.as_ref().is_some_and(|before| edits::is_unchanged(*edition, before, &record));
-        unsaved.note(key, before.as_ref(), Some(&record), if is_unchanged { Part::Head } else { Part::of(event) });
+        let part = if is_unchanged { Part::Head } else { Part::of(event) };
+        unsaved.note_write(records, key, (before.as_ref(), &record), part);
         let is_other = before.as_ref().is_none_or(|before| before.incarnation != record.incarnation);
         let deleted = crate::late_saves::Basis::deleted_by(key, before.as_deref(), &record, self.stamp);
         let edited = before.and_then(|before| Edited::between(*region, &before, &record, is_unchanged));

@@ -53,7 +53,8 @@ impl<T: Copy + Ord> Buckets<T> {
     pub fn remove(&mut self, item: T) {
         let mut buckets = self.buckets.range_mut(..=item);
         let Some((&bound, bucket)) = buckets.next_back() else { return };
-        let Ok(at) = bucket.binary_search(&item) else { return };
+        // The bucket is seldom in the processor's cache, and a binary search would wait for memory at each step.
+        let Some(at) = bucket.iter().position(|other| *other == item) else { return };
         bucket.remove(at);
         self.len -= 1;
         if let Some((_, earlier)) =

@@ -11,6 +11,7 @@ mod bans;
 mod buckets;
 mod bulk;
 mod catch_up;
+mod changes;
 mod cold_fields;
 mod conflict_log;
 pub mod cross_shard_rename;
@@ -35,6 +36,7 @@ mod logins;
 mod migration;
 mod number;
 mod outbox;
+mod packed_changes;
 mod prepared;
 mod read;
 mod receipts;
@@ -69,6 +71,7 @@ mod user_erasure;
 mod write_rights;
 
 pub use bulk::{Cleared, Clears, ENDED_PER_APPLY_MAX};
+pub use changes::{Change, Changes};
 pub use cold_fields::{ColdSession, EVICTION_LOOKS_MAX};
 pub use conflict_log::{CONFLICT_MS, Conflict, JOURNAL, Side, journaled_namespace};
 pub use cross_shard_rename::{Arrival, Departure, Meanwhile, Moves};
@@ -76,7 +79,6 @@ pub use cutoffs::Cutoff;
 pub use deduplication::{
     ANSWER_LEAP_MS_MAX, ANSWER_MS_MAX, Answers, HeldKeys, ON_THE_WAY_MS_MAX, REPEATED_MS_MAX, Remembered, SenderAnswers,
 };
-pub use dirty_records::{Change, Changes};
 pub use edits::Edited;
 pub use home_listing::HomePlace;
 pub use index::Usage;
@@ -370,6 +372,11 @@ impl State {
     /// The record under `key`: live, overdue or a tombstone. A small one is copied for each call.
     pub fn record(&self, key: &Key) -> Option<Arc<Record>> {
         self.records.get(key)
+    }
+
+    /// Loads these records into the processor's cache. The waits for memory then overlap, which those of single lookups cannot.
+    pub fn prefetch<'k>(&self, keys: impl Iterator<Item = &'k Key> + Clone) {
+        self.records.prefetch(keys.map(Key::position));
     }
 
     /// The home region and the version of that record, without a copy of it.

@@ -4,10 +4,13 @@
 //! [packed](packing) with their keys, and each look at one makes a copy. The others are shared with their readers.
 //! A write looks at its record several times, so the copy of one record is kept.
 
+mod by_position;
 mod packing;
 mod sums;
 #[cfg(test)]
 mod tests;
+
+pub(super) use packing::{PackedRecord, prefetch};
 
 use super::last_use::LastUse;
 use crate::{
@@ -17,10 +20,12 @@ use crate::{
     residency::Residency,
     session::{Life, Record},
 };
-use packing::{NO_BODY, PackedRecord};
+use by_position::ByPosition;
+use packing::NO_BODY;
 use std::{
     borrow::Cow,
-    collections::{BTreeMap, btree_map::Entry},
+    collections::BTreeMap,
+    hint::black_box,
     ops::{Bound, RangeBounds},
     sync::{Arc, Mutex, PoisonError},
 };
@@ -29,8 +34,7 @@ use sums::{Sum, Sums};
 /// Each key is in one of the two maps.
 #[derive(Debug, Default)]
 pub(super) struct Records {
-    /// By [`Key::position`].
-    packed: BTreeMap<u64, (PackedRecord, LastUse)>,
+    packed: ByPosition<(PackedRecord, LastUse)>,
     /// Those that are too large, or whose position was taken.
     shared: BTreeMap<Key, (Arc<Record>, LastUse)>,
     /// The record that is packed at this position, unpacked.
@@ -124,16 +128,29 @@ impl Records {
     }
 
     fn find_packed(&self, key: &Key) -> Option<&(PackedRecord, LastUse)> {
-        self.packed.get(&key.position()).filter(|(packed, _)| packed.name() == key.name())
+        self.packed.get(key.position()).filter(|(packed, _)| packed.name() == key.name())
     }
 
     pub fn last_use(&self, key: &Key) -> Option<&LastUse> {
         self.find_packed(key).map(|(_, last_use)| last_use).or_else(|| Some(&self.shared.get(key)?.1))
     }
 
+    /// The record under `key` as it is stored, if it is packed.
+    pub fn packed(&self, key: &Key) -> Option<&PackedRecord> {
+        self.find_packed(key).map(|(packed, _)| packed)
+    }
+
+    /// See [`State::prefetch`](super::State::prefetch).
+    pub fn prefetch(&self, positions: impl Iterator<Item = u64> + Clone) {
+        black_box(
+            positions.clone().filter_map(|position| self.packed.first_compared(position)).fold(0, u64::wrapping_add),
+        );
+        prefetch(positions.filter_map(|position| self.packed.get(position)).map(|(packed, _)| &*packed.0));
+    }
+
     /// Those of all records from a position on, with their positions. This copies nothing.
     pub fn last_uses(&self, from: u64) -> impl Iterator<Item = (u64, &LastUse)> {
-        let packed = self.packed.range(from..).map(|(position, (_, last_use))| (*position, last_use));
+        let packed = self.packed.starting_at(from).map(|(position, (_, last_use))| (position, last_use));
         merge(packed, self.shared.range(Key::lowest(from)..).map(|(key, (_, last_use))| (key.position(), last_use)))
     }
 
@@ -164,34 +181,33 @@ impl Records {
 
     fn store(&mut self, key: &Key, record: &Arc<Record>, last_use: LastUse) -> Option<(Arc<Record>, LastUse)> {
         let focused = self.focused.take().filter(|(position, _)| *position == key.position());
-        let before = match self.packed.entry(key.position()) {
-            Entry::Vacant(place) => {
+        let before = match self.packed.get_mut(key.position()) {
+            None => {
                 if let Some(packed) = PackedRecord::new(key, record) {
-                    place.insert((packed, last_use));
+                    self.packed.insert(key.position(), (packed, last_use));
                     self.focused = Some((key.position(), record.clone()));
                     return self.shared.remove(key);
                 }
                 None
             }
-            Entry::Occupied(mut place) if place.get().0.name() == key.name() => {
-                let (packed, earlier_use) = place.get_mut();
+            Some((packed, earlier_use)) if packed.name() == key.name() => {
                 let before = focused.map_or_else(|| packed.unpack(), |(_, before)| before);
                 if packed.replace(key, record) {
                     self.focused = Some((key.position(), record.clone()));
                     return Some((before, std::mem::replace(earlier_use, last_use)));
                 }
-                Some((before, place.remove().1))
+                self.packed.remove(key.position()).map(|(_, earlier_use)| (before, earlier_use))
             }
-            Entry::Occupied(_) => None,
+            Some(_) => None,
         };
         self.shared.insert(key.clone(), (record.clone(), last_use)).or(before)
     }
 
     pub fn remove(&mut self, key: &Key) -> Option<Arc<Record>> {
         self.focused = None;
-        let removed = match self.packed.entry(key.position()) {
-            Entry::Occupied(place) if place.get().0.name() == key.name() => Some(place.remove().0.unpack()),
-            _ => self.shared.remove(key).map(|(record, _)| record),
+        let removed = match self.find_packed(key) {
+            Some(_) => self.packed.remove(key.position()).map(|(packed, _)| packed.unpack()),
+            None => self.shared.remove(key).map(|(record, _)| record),
         };
         self.sums_mut().replace(key, removed.as_deref(), None);
         removed
@@ -226,13 +242,15 @@ impl Records {
     }
 
     pub fn range<R: RangeBounds<Key>>(&self, range: R) -> impl Iterator<Item = (Key, Arc<Record>)> + use<'_, R> {
-        let inclusive = |bound: Bound<&Key>| match bound {
-            Bound::Included(key) | Bound::Excluded(key) => Bound::Included(key.position()),
-            Bound::Unbounded => Bound::Unbounded,
+        let position_of = |bound: Bound<&Key>| match bound {
+            Bound::Included(key) | Bound::Excluded(key) => Some(key.position()),
+            Bound::Unbounded => None,
         };
         let shared = self.shared.range((range.start_bound(), range.end_bound()));
-        let packed = self.packed.range((inclusive(range.start_bound()), inclusive(range.end_bound())));
-        let packed = packed.map(|(position, (packed, _))| (Key::from_parts(*position, packed.name()), packed.unpack()));
+        let (first, last) =
+            (position_of(range.start_bound()).unwrap_or(0), position_of(range.end_bound()).unwrap_or(u64::MAX));
+        let packed = self.packed.starting_at(first).take_while(move |(position, _)| *position <= last);
+        let packed = packed.map(|(position, (packed, _))| (Key::from_parts(position, packed.name()), packed.unpack()));
         merge(
             packed.filter(move |(key, _)| range.contains(key)),
             shared.map(|(key, (record, _))| (key.clone(), record.clone())),
@@ -241,7 +259,7 @@ impl Records {
 }
 
 /// Merges two sequences with ascending keys.
-fn merge<K: Ord, V>(
+pub(super) fn merge<K: Ord, V>(
     left: impl Iterator<Item = (K, V)>,
     right: impl Iterator<Item = (K, V)>,
 ) -> impl Iterator<Item = (K, V)> {
@@ -252,16 +270,15 @@ fn merge<K: Ord, V>(
 }
 
 impl FromIterator<(Key, Record)> for Records {
-    /// The keys must differ. If they come in order, the nodes of the maps are filled completely.
+    /// The keys must differ.
     fn from_iter<T: IntoIterator<Item = (Key, Record)>>(records: T) -> Self {
-        let (mut packed, mut shared) = (Vec::new(), Vec::new());
+        let (mut packed, mut shared) = (ByPosition::default(), Vec::new());
         for (key, record) in records {
-            let is_free = packed.last().is_none_or(|(last, _)| *last < key.position());
-            match PackedRecord::new(&key, &record).filter(|_| is_free) {
-                Some(record) => packed.push((key.position(), (record, LastUse::default()))),
+            match PackedRecord::new(&key, &record).filter(|_| packed.get(key.position()).is_none()) {
+                Some(record) => packed.insert(key.position(), (record, LastUse::default())),
                 None => shared.push((key, (Arc::new(record), LastUse::default()))),
             }
         }
-        Self { packed: packed.into_iter().collect(), shared: shared.into_iter().collect(), ..Self::default() }
+        Self { packed, shared: shared.into_iter().collect(), ..Self::default() }
     }
 }

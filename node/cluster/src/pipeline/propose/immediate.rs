@@ -71,6 +71,7 @@ impl ShardLeader {
         let (view, now) = (view.as_ref(), held.proposer.lead()?);
         let reader = Reader { leader: self, held: &held, now, view };
         let (mut answers, mut deferred) = (Vec::with_capacity(queries.len()), BTreeSet::new());
+        held.group.machine().audit(|state| state.prefetch(queries.iter().filter_map(Query::key)));
         for query in queries {
             let is_immediate = !deferred.contains(&query.key())
                 && !held.group.machine().is_slow(now, query, ANSWER_BYTES_MAX)

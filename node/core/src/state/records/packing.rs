@@ -9,7 +9,7 @@ use crate::{
     ids::{Key, RegionId},
     session::{Body, Fields, Incarnation, Kind, Life, Owner, Record, Version},
 };
-use std::{fmt, sync::Arc};
+use std::{fmt, ops::Deref, sync::Arc};
 
 /// Above this size the saving is small, and the copy for each look is not.
 const PACKED_BYTES_MAX: usize = 768;
@@ -24,7 +24,9 @@ const PAIRS: u8 = 1 << 6;
 
 pub(super) const NO_BODY: Body = Body::Cold { bytes: 0, field_count: 0 };
 
-pub(super) struct PackedRecord(Box<[u8]>);
+const CACHE_LINE_BYTES: usize = 64;
+
+pub(in crate::state) struct PackedRecord<Bytes = Box<[u8]>>(pub Bytes);
 
 impl PackedRecord {
     /// `None` if the record is too large, or frozen for a move.
@@ -42,7 +44,9 @@ impl PackedRecord {
         }
         true
     }
+}
 
+impl<Bytes: Deref<Target = [u8]>> PackedRecord<Bytes> {
     /// See [`Key::name`].
     pub fn name(&self) -> &[u8] {
         Unpacker(&self.0).sized()
@@ -92,6 +96,12 @@ impl PackedRecord {
     pub fn times(&self) -> Record {
         Unpacker(&self.0).times().1
     }
+}
+
+/// Reads a byte of each cache line of packed records.
+pub(in crate::state) fn prefetch<'a>(records: impl Iterator<Item = &'a [u8]>) {
+    let samples = records.flat_map(|bytes| bytes.iter().step_by(CACHE_LINE_BYTES).chain(bytes.last()));
+    std::hint::black_box(samples.fold(0, |sum, byte| sum ^ byte));
 }
 
 impl fmt::Debug for PackedRecord {

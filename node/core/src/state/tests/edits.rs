@@ -96,7 +96,13 @@ fn a_page_view_neither_sends_nor_stores_the_value_again() {
         [Op::GetExpire { expiry }, save(1)].map(|op| run_with_effects(&mut source, T + 9, "index", op).1.remove(0));
     assert_eq!(absorb(&mut follower, T + 9, edit(&views)), Outcome::Count(1));
     assert!(follower.record(&key("index")) == source.record(&key("index")));
-    assert!([&mut source, &mut follower].into_iter().all(|state| !state.take_unsaved()[&key("index")].body));
+    assert!(
+        [&mut source, &mut follower].into_iter().all(|state| state
+            .take_unsaved()
+            .iter()
+            .map(|(_, change)| change.body)
+            .eq([false]))
+    );
 
     assert!(write(&mut source, save(2)).edited.is_none());
     write(&mut source, Op::Destroy);

@@ -1,7 +1,7 @@
 //! A state whose fields are evicted and loaded again behaves like one that keeps them all in memory.
 
 use super::{T, any_history, bytes, command, key, patch, replay, run, set};
-use crate::{Body, Command, Expiry, Fields, Key, Record, RegionId, State};
+use crate::{Body, Command, Expiry, Fields, Key, Kind, Op, Record, RegionId, State, state::Changes};
 use proptest::prelude::*;
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -14,19 +14,23 @@ struct Shelf {
 
 impl Shelf {
     fn save(&mut self, state: &mut State) {
-        for (key, change) in state.take_unsaved().iter() {
+        self.write(&state.take_unsaved());
+        state.saved();
+    }
+
+    fn write(&mut self, changes: &Changes) {
+        for (key, change) in changes.iter() {
             let Some(record) = &change.record else {
-                self.heads.remove(key);
-                self.bodies.remove(key);
+                self.heads.remove(&key);
+                self.bodies.remove(&key);
                 continue;
             };
-            if let (Body::Hot(fields), true) = (&record.body, change.body) {
-                self.bodies.insert(key.clone(), fields.clone());
-            }
             let body = Body::Cold { bytes: record.body_bytes(), field_count: record.field_count() };
             self.heads.insert(key.clone(), Record { body, ..(**record).clone() });
         }
-        state.saved();
+        for (key, change) in changes.of_fields() {
+            self.bodies.extend(change.record.as_deref().and_then(Record::fields).map(|fields| (key, fields.clone())));
+        }
     }
 
     fn warm(&self, state: &mut State, command: &Command) {
@@ -82,12 +86,12 @@ fn what_could_not_be_saved_is_unsaved_again_and_later_changes_win() {
     run(&mut state, T, "a", set("1", Expiry::Default));
     run(&mut state, T, "b", set("1", Expiry::Default));
     let taken = state.take_unsaved();
-    assert_eq!((taken.len(), state.unsaved_bytes()), (2, 0));
+    assert_eq!((taken.iter().count(), state.unsaved_bytes()), (2, 0));
     chill(&mut state);
     assert_eq!(state.warmth.cold, 0, "nothing that is not durable goes cold");
     run(&mut state, T, "b", set("2", Expiry::Default));
     state.not_saved();
-    let taken = state.take_unsaved();
+    let taken = BTreeMap::from_iter(state.take_unsaved().iter());
     let value = |id: &str| match &taken[&key(id)].record.as_ref().expect("a record").body {
         Body::Hot(fields) => fields.get(b"").map(<[u8]>::to_vec),
         Body::Cold { .. } => None,
@@ -198,4 +202,92 @@ fn fields_are_loaded_for_a_slot_that_the_same_entry_begins_to_serve() {
     state.slots.aside.insert(&key.clone(), record);
     shelf.warm(&mut state, &count);
     assert!(!state.slots.aside.get(&key).expect("a record").is_cold());
+}
+
+#[derive(Clone, Debug)]
+enum Step {
+    /// A key, and a string of so many bytes; or else a large hash.
+    Save(&'static str, Option<usize>),
+    Extend(&'static str),
+    Forget(&'static str),
+    /// Whether the checkpoint that is in progress has succeeded. The next one begins.
+    Checkpoint(bool),
+}
+
+fn steps() -> impl Strategy<Value = Step> {
+    let id = || prop::sample::select(vec!["a", "b"]);
+    prop_oneof![
+        (id(), prop::option::weighted(0.8, prop::sample::select(vec![1, 2, 900])))
+            .prop_map(|(id, bytes)| Step::Save(id, bytes)),
+        id().prop_map(Step::Extend),
+        id().prop_map(Step::Forget),
+        any::<bool>().prop_map(Step::Checkpoint),
+    ]
+}
+
+proptest! {
+    #[test]
+    fn checkpoints_get_the_last_change_however_records_grow_shrink_and_vanish(steps in prop::collection::vec(steps(), 0..30)) {
+        let (mut state, mut shelf) = (State::new(RegionId(0), 1), Shelf::default());
+        let (mut taken, mut expected) = (state.take_unsaved(), BTreeMap::new());
+        for (number, step) in (0_u8..).zip(steps.into_iter().chain([false, true].map(Step::Checkpoint))) {
+            let (stamp, expiry) = (T + u64::from(number), Expiry::After { ms: 60_000 });
+            match step {
+                Step::Save(id, size) => {
+                    let (kind, fields) = match size {
+                        Some(size) => (Kind::String, Fields::value(vec![number; size].into())),
+                        None => (Kind::Hash, Fields::from_slices(vec![(b"x", &[number; 9_000]), (b"y", b"")])),
+                    };
+                    run(&mut state, stamp, id, Op::Restore { kind, fields, expiry, replace: true });
+                }
+                Step::Extend(id) => _ = run(&mut state, stamp, id, Op::SetExpiry { expiry, condition: Default::default() }),
+                Step::Forget(id) => state.forget(&key(id)),
+                Step::Checkpoint(has_succeeded) => {
+                    if has_succeeded {
+                        for (key, change) in taken.iter().filter(|(_, change)| change.body) {
+                            let had_blocks = shelf.heads.get(&key).is_some_and(Record::is_large);
+                            let base = taken.of_large_sessions().find(|(of, _)| **of == key).and_then(|(_, it)| it.base.clone());
+                            prop_assert_eq!((base.is_some(), change.base.is_some()), (had_blocks, had_blocks));
+                        }
+                        shelf.write(&taken);
+                        state.saved();
+                        prop_assert_eq!(&BTreeMap::from_iter(shelf.heads.keys().map(|key| (key.clone(), Arc::new(shelf.record(key))))), &expected);
+                    } else {
+                        state.not_saved();
+                    }
+                    (taken, expected) = (state.take_unsaved(), state.records(None).collect());
+                }
+            }
+            for (key, record) in Vec::from_iter(state.records(None)) {
+                prop_assert!(!state.unsaved.has_saved(&key) || *record == shelf.record(&key));
+            }
+        }
+    }
+}
+
+#[test]
+fn saving_the_same_sessions_again_brings_on_no_checkpoint() {
+    let mut state = with_unsaved_sessions(5_000);
+    let once = state.unsaved_bytes();
+    for (number, bytes) in (0..5_000).flat_map(|number| [(number, 50), (number, 99)]) {
+        run(&mut state, T, &format!("id{number}"), set(&"y".repeat(bytes), Expiry::Default));
+    }
+    assert_eq!(state.unsaved_bytes(), once);
+}
+
+#[test]
+fn keys_that_share_a_position_one_after_the_other_are_both_saved() {
+    // Namespaces that differ by 4096 give an id the same position.
+    let [first, second] = [0, 4_096].map(|namespace| Key::new(crate::NamespaceId(namespace), b"a").expect("a key"));
+    let (mut state, mut shelf) = (State::new(RegionId(0), 1), Shelf::default());
+    let write = |key: &Key, op| Command { key: key.clone(), ..command("a", op) };
+    state.apply(T, write(&first, set(&"x".repeat(900), Expiry::Default)), &mut Vec::new());
+    shelf.save(&mut state);
+    chill(&mut state);
+    // It is packed while its value is on disk, and frees the position when that is loaded.
+    state.apply(T + 1, write(&first, Op::Touch), &mut Vec::new());
+    shelf.warm(&mut state, &write(&first, Op::Increment { by: 1 }));
+    state.apply(T + 1, write(&second, set("2", Expiry::Default)), &mut Vec::new());
+    shelf.save(&mut state);
+    assert_eq!([&first, &second].map(|key| shelf.heads[key].written), [T + 1; 2]);
 }
