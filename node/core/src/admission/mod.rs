@@ -7,6 +7,7 @@
 //! Namespaces share a quantum equally. Within one, `queue` orders the waiters, `window` holds them back while a log is behind, and
 //! `shedding` decides when waiting no longer helps.
 
+mod credit;
 mod priority;
 mod queue;
 mod shedding;
@@ -14,6 +15,7 @@ mod shedding;
 mod tests;
 mod window;
 
+pub use credit::Credit;
 pub use priority::{Presence, Priority, READ_DEADLINE, is_lock, is_named_lock, waiting_overdraft_s};
 pub use queue::{Demand, Position, Seniority};
 pub use shedding::CROWD_REQUESTS;
@@ -22,7 +24,7 @@ pub use window::Resource;
 use crate::NamespaceId;
 use queue::Queue;
 use shedding::Shedding;
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use window::Window;
 
 /// The most that a connection asks for at a time, unless a single request costs more.
@@ -59,12 +61,11 @@ pub struct Rounds<W> {
 
 #[derive(Debug)]
 struct Tenant<W> {
-    /// What it may still start. A large request leaves a debt, which later rounds pay off.
-    credit: i64,
+    credit: Arc<Credit>,
     /// Bounds its share. It starts again whenever a window is full, or the next round would overfill that.
     ramp: i64,
-    /// `None` if it has asked since the last round, which spares requests a look at the clock.
-    asked_at: Option<Duration>,
+    /// The first round after its last request.
+    asked_at: Duration,
     queue: Queue<W>,
     shedding: Shedding,
     windows: BTreeMap<Resource, Window>,
@@ -87,24 +88,25 @@ impl<W> Rounds<W> {
         Self { threads, quantum: 4 * QUANTUM_MIN, tenants: BTreeMap::new(), is_shared: false, last_number: 0 }
     }
 
-    /// Admits work at once, if its namespace has credit and no queue.
-    pub fn try_admit(&mut self, namespace: NamespaceId, cost: u32) -> bool {
-        let tenant = self.tenant(namespace);
-        let is_admitted = tenant.credit > 0 && tenant.queue.is_empty();
-        tenant.credit -= if is_admitted { i64::from(cost) } else { 0 };
-        is_admitted
+    /// The credit of a namespace. It may be kept, but is closed for good once the namespace has been inactive.
+    pub fn credit(&mut self, namespace: NamespaceId) -> &Arc<Credit> {
+        &self.tenant(namespace).credit
     }
 
     /// Adds a waiter. With the `seniority` of an earlier position in the same lane, it does not start at the back.
     pub fn enqueue(&mut self, demand: Demand, seniority: Option<Seniority>, waiter: W) -> Position {
         self.last_number += 1;
         let number = self.last_number;
-        self.tenant(demand.namespace).queue.push(demand, (seniority, number), waiter)
+        let Tenant { credit, queue, .. } = self.tenant(demand.namespace);
+        credit.set_closed(true);
+        queue.push(demand, (seniority, number), waiter)
     }
 
     /// Removes a waiter, unless it has been admitted.
     pub fn cancel(&mut self, position: Position) {
-        self.tenant(position.namespace).queue.remove(position);
+        let Tenant { credit, queue, .. } = self.tenant(position.namespace);
+        queue.remove(position);
+        credit.set_closed(!queue.is_empty());
     }
 
     /// Whether to refuse a request that has queued for `waited`.
@@ -137,21 +139,24 @@ impl<W> Rounds<W> {
         for Tenant { credit, ramp, queue, windows, .. } in self.tenants.values_mut() {
             let room = windows.values().filter_map(|window| window.room(divisor, least, now)).min();
             let is_held = room.is_some_and(|room| room < 0);
-            if is_held {
-                (*credit, *ramp) = ((*credit).min(0), 0);
-                queue.pop_urgent().into_iter().for_each(&mut admit);
-            } else {
-                *ramp = (*ramp + i64::from(least)).min(share);
-                // A window that is refilled bit by bit gets small log entries, which lower the rate, and so its size.
-                let allowed = room.unwrap_or(0).clamp(*ramp, share);
-                *credit = (*credit + allowed).min(allowed);
-            }
-            while *credit > 0
-                && let Some((cost, waiter)) = queue.pop()
-            {
-                *credit -= i64::from(cost);
-                admit(waiter);
-            }
+            credit.update(|credit| {
+                if is_held {
+                    (*credit, *ramp) = ((*credit).min(0), 0);
+                    queue.pop_urgent().into_iter().for_each(&mut admit);
+                } else {
+                    *ramp = (*ramp + i64::from(least)).min(share);
+                    // A window that is refilled bit by bit gets small log entries, which lower the rate, and so its size.
+                    let allowed = room.unwrap_or(0).clamp(*ramp, share);
+                    *credit = (*credit + allowed).min(allowed);
+                }
+                while *credit > 0
+                    && let Some((cost, waiter)) = queue.pop()
+                {
+                    *credit -= i64::from(cost);
+                    admit(waiter);
+                }
+            });
+            credit.set_closed(!queue.is_empty());
             if !queue.is_empty() && next != NextRound::Soon {
                 next = if is_held { NextRound::AfterPause } else { NextRound::Soon };
             }
@@ -171,22 +176,29 @@ impl<W> Rounds<W> {
 
     fn tenant(&mut self, namespace: NamespaceId) -> &mut Tenant<W> {
         let tenant = self.tenants.entry(namespace).or_insert_with(|| Tenant {
-            credit: QUANTUM_MIN.into(),
+            credit: Arc::new(Credit::new(QUANTUM_MIN)),
             ramp: (4 * QUANTUM_MIN).into(),
-            asked_at: None,
+            asked_at: Duration::ZERO,
             queue: Queue::default(),
             shedding: Shedding::default(),
             windows: BTreeMap::new(),
         });
-        tenant.asked_at = None;
+        tenant.credit.note_asked();
         tenant
     }
 }
 
 impl<W> Tenant<W> {
     fn is_active(&mut self, now: Duration) -> bool {
-        now < *self.asked_at.get_or_insert(now) + ACTIVE_FOR
-            || !self.queue.is_empty()
-            || self.windows.values().any(Window::is_occupied)
+        if self.credit.take_asked() {
+            self.asked_at = now;
+        }
+        now < self.asked_at + ACTIVE_FOR || !self.queue.is_empty() || self.windows.values().any(Window::is_occupied)
+    }
+}
+
+impl<W> Drop for Tenant<W> {
+    fn drop(&mut self) {
+        self.credit.set_closed(true);
     }
 }

@@ -44,7 +44,7 @@ fn the_quantum_follows_the_length_of_rounds() {
 fn namespaces_get_equal_shares_whatever_their_connections_and_priorities() {
     let mut node = Node::new(1);
     add(&mut node, 5_000, NOISY, Logout, 200);
-    assert!(node.try_admit(SHOP, 1) && !node.try_admit(NOISY, 1));
+    assert!(node.credit(SHOP).try_take(1) && !node.credit(NOISY).try_take(1));
     add(&mut node, 1_000, SHOP, New, 10);
     let admitted = run(&mut node, 300, 50, 0);
     let total = |of| admitted.iter().filter(|it| it.namespace == of).map(|it| it.cost).sum::<u32>();
@@ -160,4 +160,19 @@ fn a_window_is_refilled_by_a_whole_log_entry() {
     node.release(SHOP, LOG, 500, Some(ms(3_050)));
     let refilled = run(&mut node, 1, 1, 3_050).len();
     assert!((400..=500).contains(&refilled), "{refilled}");
+}
+
+#[test]
+fn a_kept_credit_overtakes_no_queue_and_ends_with_its_namespace() {
+    let mut node = Node::new(1);
+    let kept = node.credit(SHOP).clone();
+    let waiter = add(&mut node, 1, SHOP, Existing, 1)[0];
+    assert!(!kept.try_take(1));
+    node.cancel(waiter);
+    for now_ms in [0, 5_000] {
+        assert!(kept.try_take(1), "each use keeps the namespace active");
+        run(&mut node, 1, 1, now_ms);
+    }
+    run(&mut node, 1, 1, 10_000);
+    assert!(!kept.try_take(1) && node.credit(SHOP).try_take(1));
 }

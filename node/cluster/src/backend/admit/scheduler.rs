@@ -4,7 +4,7 @@ use futures::FutureExt;
 use parking_lot::Mutex;
 use sojourn_core::{
     NamespaceId,
-    admission::{Demand, NextRound, Position, Priority, Resource, Rounds, Seniority},
+    admission::{Credit, Demand, NextRound, Position, Priority, Resource, Rounds, Seniority},
 };
 use sojourn_storage::env::tasks::spawn;
 use std::{
@@ -37,6 +37,10 @@ pub struct Scheduler {
     origin: Instant,
 }
 
+/// See [`Scheduler::try_admit_with`].
+#[derive(Default)]
+pub struct KeptCredit(Option<(NamespaceId, Arc<Credit>)>);
+
 struct State {
     rounds: Rounds<oneshot::Sender<()>>,
     is_dispatching: bool,
@@ -53,9 +57,16 @@ impl Default for Scheduler {
 }
 
 impl Scheduler {
-    /// See [`Rounds::try_admit`].
+    /// See [`Credit::try_take`].
     pub fn try_admit(&self, namespace: NamespaceId, cost: u32) -> bool {
-        self.state.lock().rounds.try_admit(namespace, cost)
+        self.state.lock().rounds.credit(namespace).try_take(cost)
+    }
+
+    /// The same for a connection, which takes the node's lock only when the credit that it has `kept` is used up.
+    pub fn try_admit_with(&self, kept: &mut KeptCredit, namespace: NamespaceId, cost: u32) -> bool {
+        let take = |(of, credit): &(NamespaceId, Arc<Credit>)| *of == namespace && credit.try_take(cost);
+        kept.0.as_ref().is_some_and(take)
+            || take(kept.0.insert((namespace, self.state.lock().rounds.credit(namespace).clone())))
     }
 
     /// Joins the queue.
@@ -231,5 +242,22 @@ impl Occupancy<'_> {
 impl Drop for Occupancy<'_> {
     fn drop(&mut self) {
         self.scheduler.state.lock().rounds.release(self.namespace, self.resource, self.cost, self.served_at);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_connection_is_admitted_while_another_thread_holds_the_lock() {
+        let (scheduler, mut kept) = (Scheduler::default(), KeptCredit::default());
+        assert!(scheduler.try_admit_with(&mut kept, NamespaceId(1), 1));
+        std::thread::scope(|scope| {
+            let (_held, (sender, admitted)) = (scheduler.state.lock(), std::sync::mpsc::channel());
+            let scheduler = &scheduler;
+            scope.spawn(move || sender.send(scheduler.try_admit_with(&mut kept, NamespaceId(1), 1)));
+            assert_eq!(admitted.recv_timeout(Duration::from_secs(20)), Ok(true));
+        });
     }
 }
