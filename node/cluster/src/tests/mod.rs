@@ -19,6 +19,7 @@ mod migrating_requests;
 pub(crate) mod mint_keys;
 pub(crate) mod missed_rollbacks;
 mod missing_ids;
+mod own_copy;
 pub(crate) mod rebalance;
 mod rebuilds;
 pub(crate) mod revocations;

@@ -13,6 +13,7 @@ mod leader_wait;
 pub(crate) mod leaders;
 mod outage_wait;
 mod outages;
+mod own_copy;
 mod part;
 mod reads;
 pub(crate) mod request_ids;

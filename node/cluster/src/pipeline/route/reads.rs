@@ -178,7 +178,12 @@ impl ShardRouter {
                 return self.forward_by(deadline, local::READ_IMMEDIATE, to, &(shard, vote(), queries.to_vec())).await;
             }
             (true, false) => self.tried(shard, lead, self.propose.read(shard, queries, None, deadline).await),
-            (false, false) => self.forward_by(deadline, local::READ, to, &(shard, vote(), queries.to_vec())).await,
+            (false, false) => {
+                let ask = |queries| async move {
+                    self.forward_by(deadline, local::READ, to, &(shard, vote(), queries)).await
+                };
+                self.read_at_follower(shard, queries, ask).await
+            }
         };
         Ok(answers?.into_iter().map(Some).collect())
     }
