@@ -6,6 +6,7 @@ mod coalescing;
 pub(crate) mod encoding;
 pub(crate) mod feeds;
 mod growth;
+mod idle;
 mod isolation;
 pub(crate) mod joining;
 pub(crate) mod killed_leaders;

@@ -56,6 +56,7 @@ struct State {
     black_holes: BTreeSet<(NodeId, NodeId)>,
     bytes_per_s: Option<u32>,
     extra_delays: BTreeMap<(NodeId, NodeId), Duration>,
+    frames_sent: u64,
 }
 
 /// The sender, the receiver and the lane.
@@ -156,8 +157,14 @@ impl SimulatedNetwork {
         self.state.lock().bytes_per_s = bytes_per_s;
     }
 
+    /// How many frames all nodes have sent.
+    pub fn frames_sent(&self) -> u64 {
+        self.state.lock().frames_sent
+    }
+
     fn swallows(&self, id: ConnectionId, frame: &Bytes) -> bool {
         let mut state = self.state.lock();
+        state.frames_sent += 1;
         if frame.len() > MTU_BYTES && state.black_holes.contains(&(id.0, id.1)) {
             state.dead.insert(id);
         }
