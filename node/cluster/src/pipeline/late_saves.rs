@@ -94,9 +94,7 @@ impl Awaited {
         let Some(caller) = context.caller.as_ref().filter(|_| context.delay == Some(Delay::Outage)) else { return };
         for pair in queries.iter().zip(answers) {
             if let (Query::Get { key, .. }, Some(Answer::Record(found))) = pair {
-                let found = found.as_ref().map(|view| Basis::of_read(key, view));
-                caller.note_delayed_read(key, found);
-                replica(host, key).zip(found).into_iter().for_each(|(sessions, found)| sessions.note_shown(key, found));
+                caller.note_delayed_read(key, found.as_ref().map(|view| Basis::of_read(key, view)));
             }
         }
     }
@@ -104,6 +102,20 @@ impl Awaited {
     fn note_deleted(&self, host: &Host, is_gone: impl Fn(usize) -> bool) {
         for (_, key, session) in self.sessions.iter().filter(|(position, ..)| is_gone(*position)) {
             replica(host, key).iter().for_each(|sessions| sessions.note_deleted(*session));
+        }
+    }
+}
+
+/// Tells the local replica of later sessions that reads have found. While it catches up, a waiting save would name the one that it has.
+pub(super) fn note_shown(host: &Host, queries: &[Query], answers: &[Option<Answer>]) {
+    for pair in queries.iter().zip(answers) {
+        if let (Query::Get { key, .. }, Some(Answer::Record(Some(view)))) = pair
+            && let Some(sessions) = replica(host, key)
+            && sessions
+                .audit(|state| state.home_and_version(key))
+                .is_some_and(|(_, own)| own.incarnation < view.incarnation)
+        {
+            sessions.note_shown(key, Basis::of_read(key, view));
         }
     }
 }

@@ -24,7 +24,7 @@ use sojourn_core::{
 };
 use std::collections::BTreeSet;
 
-const HOME: RegionId = RegionId(1);
+pub(super) const HOME: RegionId = RegionId(1);
 
 /// The home region of a session, which has forgotten it, and another one that answers as given.
 struct Others(Answer);
@@ -133,7 +133,7 @@ async fn a_minted_id_is_missing_if_its_home_points_to_a_region_that_lacks_it() {
 }
 
 /// Gives the region a replica of session 7 of the home region.
-async fn replicate(world: &World, life: Life) {
+pub(super) async fn replicate(world: &World, life: Life) {
     let replica = Record {
         incarnation: Incarnation { stamp: 1, region: HOME },
         version: Version { epoch: 1, home_epoch: 0, sequence: 1 },

@@ -10,6 +10,7 @@ mod idle;
 mod isolation;
 pub(crate) mod joining;
 pub(crate) mod killed_leaders;
+mod late_saves;
 mod layers;
 pub(crate) mod leader_balance;
 pub(crate) mod leases;

@@ -11,7 +11,10 @@ use super::{
 };
 use crate::{
     backend::{Few, Read, Results, Unavailable},
-    pipeline::{context::Context, late_saves::Awaited},
+    pipeline::{
+        context::Context,
+        late_saves::{Awaited, note_shown},
+    },
     routing::Deadline,
     rpc::local,
 };
@@ -109,6 +112,10 @@ impl ShardRouter {
                 Ok(answers) => {
                     part.context.check_pauses(&self.host);
                     awaited.note_answers(&self.host, &part.context, &queries, &answers);
+                    // Other answers come from this region's leader, which the replica follows closely.
+                    if part.context.delay.is_some() || !is_first_pass && self.host.router.get().is_some() {
+                        note_shown(&self.host, &queries, &answers);
+                    }
                     let answers = answers.into_iter().map(Some).chain(std::iter::repeat(None));
                     part.settle(
                         queries.iter().zip(answers).map(|(query, answer)| self.fate_of_read(query, answer)),

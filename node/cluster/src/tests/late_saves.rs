@@ -1,0 +1,64 @@
+//! Which session a waiting save means while its node's replica is behind another region.
+
+use super::{
+    missing_ids::{HOME, replicate},
+    *,
+};
+use crate::{
+    backend::{
+        Results,
+        caller::{Caller, Delay},
+    },
+    routing::Asked,
+};
+use futures::future::{BoxFuture, ready};
+use parking_lot::Mutex;
+use sojourn_core::{Life, Refusal, Stamp, State, key_leases::Intent, policy::Consistency, region::RegionCommand};
+
+/// The sessions of a region whose stream has not arrived, and its time.
+struct Primary(Mutex<State>, Stamp);
+
+impl RemoteRegions for Primary {
+    fn lease(&self, home: RegionId, key: Key, projection: Projection, _: Intent, deadline: Deadline) -> Asked<Answer> {
+        self.read(home, key, projection, deadline)
+    }
+    fn read(&self, _: RegionId, key: Key, projection: Projection, _: Deadline) -> Asked<Answer> {
+        Box::pin(ready(Ok(self.0.lock().query(self.1, &|_, _| None, &Query::GetAtHome { key, projection }).0)))
+    }
+    fn recall(&self, _: RegionId, _: Option<Key>) -> Asked<()> {
+        Box::pin(ready(Ok(())))
+    }
+    fn write(&self, _: RegionId, commands: Vec<Command>, _: Deadline) -> BoxFuture<'static, Results<Outcome>> {
+        let apply = |command| Ok(self.0.lock().apply(self.1, command, &mut Vec::new()));
+        Box::pin(ready(commands.into_iter().map(apply).collect()))
+    }
+    fn regions(&self) -> Vec<RegionId> {
+        vec![HOME]
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_save_means_the_session_that_a_prompt_read_has_shown() {
+    let world = World::founded(74, 1).await;
+    let (node, policy) = (world.node(1), Policy { consistency: Consistency::Strong, ..Policy::default() });
+    node.store
+        .change_region(RegionCommand::SetNamespace { name: "default".to_owned(), policy })
+        .await
+        .expect("changed");
+    replicate(&world, Life::Live).await;
+    let (mut state, now) = (State::new(HOME, 1), node.host.now_ms());
+    state.apply(now, set(7, 1), &mut Vec::new());
+    world.connect(Arc::new(Primary(Mutex::new(state), now)));
+    tokio::time::sleep(Duration::from_secs(10)).await;
+
+    let save_after_waiting = async || {
+        let caller = Caller::default();
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        caller.note_waiting(Delay::Queue);
+        node.pipeline().for_caller(caller).expect("a pipeline").write_one(set(7, 2)).await
+    };
+    assert_eq!(save_after_waiting().await, Ok(Outcome::Refused(Refusal::Destroyed)), "it means the replica's session");
+    let read = node.pipeline().read_one(None, Query::Get { key: key(7), projection: Projection::Whole }).await;
+    assert_eq!(read.map(stored), Ok(1));
+    assert_eq!(save_after_waiting().await, Ok(Outcome::Done));
+}
