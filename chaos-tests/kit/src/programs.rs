@@ -13,6 +13,21 @@ pub fn workspace() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).map(Path::to_owned).unwrap_or_default()
 }
 
+/// Cargo in that workspace.
+pub fn cargo() -> Command {
+    let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    // Cargo has set these for the running test. A build script watches them, so all that uses TLS would be built again.
+    for (name, _) in env::vars_os() {
+        if name.to_str().is_some_and(|name| {
+            name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") || name == "OUT_DIR"
+        }) {
+            command.env_remove(name);
+        }
+    }
+    command.current_dir(workspace());
+    command
+}
+
 /// Another's program: from the folder that `SOJOURN_PEERS` names (default `target/peers`), from `PATH`, or from where Debian and
 /// `node/stores/tests/mongo-server.sh` put servers.
 pub fn tool(name: &str) -> Option<PathBuf> {

@@ -1,29 +1,34 @@
 //! `chaos-tests fuzz`: feeds every parser that the project wrote with broken input. None may panic.
 //!
-//! `targets` has the parsers, each with some valid inputs that the project's own encoders made. `mutation` breaks these in ways
-//! that know what lengths, numbers and words are. `judge` runs a parser on one input and sees whether it panics, or reserves memory
-//! that the input does not justify, which `memory` counts. `run` gives each target a thread and a share of the time, and notices
-//! parsers that do not come back. `report` says what was found, and how to repeat it.
+//! `targets` has the parsers, each with some valid inputs that the project's own encoders made. The engine in `chaos-tests/fuzz` mutates
+//! these, and sends them to a `worker` process, which ends if a parser panics, hangs, or takes `memory` that the input does not justify.
 //!
 //! A target also writes what it has read, where an encoder exists, and panics unless that reads back as the same value.
 
-mod judge;
 mod memory;
-mod mutation;
-mod report;
-mod run;
 mod targets;
-#[cfg(test)]
-mod tests;
+mod worker;
 
-use anyhow::Context;
+use crate::figures::table;
+use anyhow::{Context, ensure};
 use clap::Args;
-use mutation::Mutator;
-use run::{Amount, Job};
-use std::{path::PathBuf, thread, time::Duration};
+use parking_lot::Mutex;
+use sojourn_fuzz::{Failure, Job, Outcome, receive, send};
+use sojourn_test_kit::{cargo, workspace};
+use std::{
+    collections::BTreeMap,
+    fs,
+    io::{Write, stdout},
+    iter::repeat_with,
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
+    thread::{available_parallelism, scope},
+    time::Duration,
+};
 use targets::Target;
 
-/// Where inputs are put that a parser does not stand.
+/// Where inputs are put on which a parser fails.
 const FINDINGS: &str = "target/fuzz";
 
 /// Options of `fuzz`.
@@ -47,6 +52,11 @@ pub struct FuzzArgs {
     /// Feeds the target the one input that this file has in hexadecimal.
     #[arg(long, requires = "target")]
     input: Option<PathBuf>,
+    /// Builds the parsers with branch counters first, and goes on from the inputs that take new branches.
+    #[arg(long, conflicts_with = "input")]
+    coverage: bool,
+    #[arg(long, hide = true, requires = "target")]
+    worker: bool,
 }
 
 /// Runs it.
@@ -59,23 +69,97 @@ pub fn run(args: &FuzzArgs) -> anyhow::Result<()> {
         None => targets::all().collect(),
     };
     if args.list {
-        report::list(&targets);
-        return Ok(());
+        return Ok(targets.iter().try_for_each(|target| writeln!(stdout(), "{:14} {}", target.name, target.reads))?);
     }
-    if let (Some(file), [target]) = (&args.input, &*targets) {
-        let job = Job { target, mutator: Mutator::exactly(report::read(file)?) };
-        return report::repeated(&run::feed([job].into_iter(), Amount::Inputs(1), 1)?);
+    if args.worker {
+        return worker::serve(targets[0]);
     }
-    let threads = thread::available_parallelism().map_or(1, usize::from);
-    let amount = match args.inputs {
-        Some(inputs) => Amount::Inputs(inputs),
-        None => Amount::Time(share(Duration::from_secs(args.seconds), threads, targets.len())),
-    };
-    let jobs = targets.into_iter().map(|target| Job { target, mutator: Mutator::new((target.corpus)(), args.seed) });
-    report::conclude(&run::feed(jobs, amount, threads)?, FINDINGS.as_ref())
+    if let Some(file) = &args.input {
+        let text = fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
+        let input =
+            hex::decode(text.trim()).context("the input is not hexadecimal: give a file that this command wrote")?;
+        let is_accepted = worker::Worker::start(targets[0]).read(&input).is_accepted;
+        return Ok(writeln!(stdout(), "{}", if is_accepted { "accepted" } else { "refused" })?);
+    }
+    conclude(&targets, &feed(args, &targets)?)
 }
 
-/// How long each target is fed, on a thread of its own.
-fn share(whole: Duration, threads: usize, targets: usize) -> Duration {
-    whole.mul_f64(threads.min(targets) as f64 / targets as f64)
+/// Feeds as many targets at a time as there are cores.
+fn feed(args: &FuzzArgs, targets: &[&'static Target]) -> anyhow::Result<Vec<Outcome>> {
+    let engine =
+        build(cargo().args(["build", "--package=sojourn-fuzz", "--features=engine"]), "engine", "fuzz-engine")?;
+    let worker = if args.coverage { build_with_coverage()? } else { std::env::current_exe()? };
+    let threads = available_parallelism().map_or(1, usize::from).min(targets.len());
+    let share = Duration::from_secs(args.seconds).mul_f64(threads as f64 / targets.len() as f64);
+    let feed_one = |target: &Target| {
+        let corpus = (target.corpus)();
+        let job = Job {
+            worker: vec![
+                worker.clone().into(),
+                "fuzz".into(),
+                "--worker".into(),
+                "--target".into(),
+                target.name.into(),
+            ],
+            has_coverage: args.coverage,
+            tokens: corpus.tokens(),
+            inputs: corpus.inputs,
+            seed: args.seed,
+            inputs_max: args.inputs.unwrap_or(u64::MAX),
+            time_max: if args.inputs.is_some() { Duration::MAX } else { share },
+        };
+        run_engine(&engine, &job).with_context(|| format!("the engine failed on the target {}", target.name))
+    };
+    let (next, outcomes) = (AtomicUsize::new(0), Mutex::new(BTreeMap::new()));
+    scope(|scope| {
+        for _ in 0..threads {
+            scope.spawn(|| {
+                for at in repeat_with(|| next.fetch_add(1, Relaxed)).take_while(|at| *at < targets.len()) {
+                    let outcome = feed_one(targets[at]);
+                    outcomes.lock().insert(at, outcome);
+                }
+            });
+        }
+    });
+    outcomes.into_inner().into_values().collect()
+}
+
+fn run_engine(engine: &Path, job: &Job) -> anyhow::Result<Outcome> {
+    let mut engine = Command::new(engine).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+    send(engine.stdin.as_mut().context("no pipe")?, job)?;
+    Ok(receive(&mut &engine.wait_with_output()?.stdout[..])?)
+}
+
+/// This program again. It shares the dependencies of other builds, and only its final file lies apart.
+fn build_with_coverage() -> anyhow::Result<PathBuf> {
+    let mut cargo = cargo();
+    cargo.env("RUSTC_WORKSPACE_WRAPPER", workspace().join("chaos-tests/fuzz/instrument.sh"));
+    cargo.env("CARGO_BUILD_BUILD_DIR", workspace().join("target"));
+    build(cargo.args(["build", "--workspace"]), "coverage", "chaos-tests")
+}
+
+fn build(cargo: &mut Command, directory: &str, program: &str) -> anyhow::Result<PathBuf> {
+    let directory = workspace().join(FINDINGS).join(directory);
+    let status = cargo.args(["--bin", program, "--target-dir"]).arg(&directory).status().context("cannot run cargo")?;
+    ensure!(status.success(), "{program} does not build ({status})");
+    Ok(directory.join("debug").join(program))
+}
+
+/// Prints what became of the targets, and saves the inputs of failures.
+fn conclude(targets: &[&Target], outcomes: &[Outcome]) -> anyhow::Result<()> {
+    let (mut table, mut wrong) = (table(&["target", "inputs", "accepted", "kept for new branches"], 1), Vec::new());
+    for (Target { name, .. }, Outcome { tried, accepted, kept, failure }) in targets.iter().zip(outcomes) {
+        let share = format!("{:.1} %", *accepted as f64 * 100.0 / *tried as f64);
+        table.add_row([(*name).to_owned(), tried.to_string(), share, kept.to_string()]);
+        if let Some(Failure { input, why }) = failure {
+            let file = format!("{FINDINGS}/{name}-1.hex");
+            fs::create_dir_all(FINDINGS).and_then(|()| fs::write(&file, hex::encode(input) + "\n"))?;
+            wrong.push(format!("{why}\n  chaos-tests fuzz --target {name} --input {file}"));
+        } else if *accepted == 0 || accepted == tried {
+            wrong.push(format!("{name} is badly fed: it accepted {accepted} of {tried} inputs"));
+        }
+    }
+    writeln!(stdout(), "{table}")?;
+    ensure!(wrong.is_empty(), "{}", wrong.join("\n"));
+    Ok(())
 }

@@ -10,6 +10,7 @@ mod crossing;
 mod django;
 mod drain;
 mod express;
+mod fuzz;
 mod laravel;
 mod libraries;
 mod losses;

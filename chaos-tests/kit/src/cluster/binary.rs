@@ -1,12 +1,11 @@
 //! Finds the `sojourn` that is run, and never a stale one unnoticed.
 
-use crate::workspace;
+use crate::{cargo, workspace};
 use anyhow::{Context, ensure};
 use std::{
     env, fs,
     io::{Write, stderr},
     path::{Path, PathBuf},
-    process::Command,
     sync::Once,
 };
 
@@ -79,17 +78,9 @@ pub fn sojourn_binary() -> anyhow::Result<PathBuf> {
 fn build(profile: Profile) -> anyhow::Result<()> {
     // It may take minutes, and whoever waits should know for what.
     let _unread = writeln!(stderr(), "`sojourn` is older than its sources: it is built first");
-    let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    // Cargo has set these for the running test. A build script watches them, so all that uses TLS would be built again.
-    for (name, _) in env::vars_os() {
-        if name.to_str().is_some_and(|name| {
-            name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") || name == "OUT_DIR"
-        }) {
-            command.env_remove(name);
-        }
-    }
+    let mut command = cargo();
     // The whole workspace is named so that dependencies keep the features, and so the builds, that tests have.
-    command.current_dir(workspace()).args(["build", "--quiet", "--workspace", "--bin", "sojourn"]);
+    command.args(["build", "--quiet", "--workspace", "--bin", "sojourn"]);
     if profile != Profile::Debug {
         command.args(["--profile", profile.name()]);
     }

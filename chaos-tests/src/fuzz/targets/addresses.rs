@@ -1,7 +1,6 @@
 //! Where a client is, as load balancers, proxies and applications say it, and how long it waits.
 
-use super::Target;
-use crate::fuzz::mutation::Corpus;
+use super::{Corpus, Target};
 use sojourn_cluster::geo::{
     client_address::{PROXY_HEADER_BYTES_MAX, ProxyHeader, parse_address, read_proxy_header},
     geo_ip::Geo,

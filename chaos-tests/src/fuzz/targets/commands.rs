@@ -2,8 +2,7 @@
 //!
 //! An input is what a client types, and goes through a real connection to a shard that has nothing before. So it is repeated exactly.
 
-use super::{Target, one_shard::OneShard};
-use crate::fuzz::mutation::Corpus;
+use super::{Corpus, Target, one_shard::OneShard};
 use sojourn_resp::{RespOptions, Server};
 use std::{io, net::SocketAddr, sync::Arc};
 use tokio::{

@@ -1,7 +1,6 @@
 //! What operators configure nodes with: files and environment variables.
 
-use super::Target;
-use crate::fuzz::mutation::Corpus;
+use super::{Corpus, Target};
 use sojourn_node::config::{ConfigFile, Given, KEYS, NodeConfig, Texts, describe, environment_name, read_environment};
 use std::str;
 

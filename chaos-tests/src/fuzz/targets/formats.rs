@@ -1,7 +1,6 @@
 //! The values that frameworks store, in which users and labels are found.
 
-use super::Target;
-use crate::fuzz::mutation::Corpus;
+use super::{Corpus, Target};
 use sojourn_cluster::backend::formats::{Found, find_in, frameworks::FRAMEWORKS};
 use sojourn_core::{Fields, Kind};
 

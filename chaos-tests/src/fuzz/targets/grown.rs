@@ -3,7 +3,7 @@
 //! A decoder that is led through small random numbers takes them for tags, lengths and flags, and often reaches the end of a value.
 //! So types need no samples here, and a variant that is added is fed at once.
 
-use crate::fuzz::mutation::Random;
+use rand::{Rng, SeedableRng, rngs::SmallRng};
 use serde::de::DeserializeOwned;
 use sojourn_proto::wire::{Reader, Wire};
 
@@ -31,15 +31,18 @@ pub fn grown_postcard<T: DeserializeOwned>() -> Vec<T> {
 }
 
 fn grow<T>(read: impl Fn(&[u8]) -> Option<T>) -> Vec<T> {
-    (1..=ROUNDS_MAX).map(|seed| grow_from(Random(seed), &read)).find(|values| !values.is_empty()).unwrap_or_default()
+    (1..=ROUNDS_MAX)
+        .map(|seed| grow_from(SmallRng::seed_from_u64(seed), &read))
+        .find(|values| !values.is_empty())
+        .unwrap_or_default()
 }
 
-fn grow_from<T>(mut random: Random, read: impl Fn(&[u8]) -> Option<T>) -> Vec<T> {
+fn grow_from<T>(mut random: SmallRng, read: impl Fn(&[u8]) -> Option<T>) -> Vec<T> {
     let noise = noise(&mut random);
     let mut values = Vec::new();
     for tag in 0..TAGS {
         let tries = (0..TRIES).filter_map(|_| {
-            let from = random.below(NOISE_BYTES - VALUE_BYTES_MAX);
+            let from = random.random_range(0..NOISE_BYTES - VALUE_BYTES_MAX);
             read(&[&[tag], &noise[from..from + VALUE_BYTES_MAX]].concat())
         });
         values.extend(tries.take(KEPT));
@@ -48,14 +51,14 @@ fn grow_from<T>(mut random: Random, read: impl Fn(&[u8]) -> Option<T>) -> Vec<T>
 }
 
 /// Numbers that decoders like: few and short items, no and yes, letters, and one range up to the last slot.
-fn noise(random: &mut Random) -> Vec<u8> {
+fn noise(random: &mut SmallRng) -> Vec<u8> {
     let mut noise = Vec::with_capacity(NOISE_BYTES + 2);
     while noise.len() < NOISE_BYTES {
-        match random.below(16) {
+        match random.random_range(0..16) {
             0..10 => noise.push(0),
             10..13 => noise.push(1),
-            13 => noise.push(random.below(8) as u8),
-            14 => noise.push(b'a' + random.below(4) as u8),
+            13 => noise.push(random.random_range(0..8)),
+            14 => noise.push(b'a' + random.random_range(0..4)),
             _all_slots => noise.extend([1, 0xff, 0x7f]),
         }
     }

@@ -1,7 +1,6 @@
 //! JSON of applications and operators, and the messages of gRPC clients.
 
-use super::Target;
-use crate::fuzz::mutation::Corpus;
+use super::{Corpus, Target};
 use prost::Message;
 use serde::{Serialize, de::DeserializeOwned};
 use sojourn_admin::api;

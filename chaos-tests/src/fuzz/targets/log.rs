@@ -4,8 +4,7 @@
 //! bear them, too. An input leaves out the zeroes between frames, which would be most of it:
 //! `1 if it gets checksums | (length u16 | header or frame)*`.
 
-use super::Target;
-use crate::fuzz::mutation::Corpus;
+use super::{Corpus, Target};
 use bytes::Bytes;
 use futures::FutureExt;
 use sojourn_storage::{

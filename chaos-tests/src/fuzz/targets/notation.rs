@@ -1,7 +1,6 @@
 //! How operators write durations, sizes, settings and bytes.
 
-use super::Target;
-use crate::fuzz::mutation::Corpus;
+use super::{Corpus, Target};
 use sojourn_core::policy::Policy;
 use sojourn_gateway::notation::{
     SETTINGS, about, about_bytes, change, escape, parse_duration, parse_size, show_duration, show_size, unescape,

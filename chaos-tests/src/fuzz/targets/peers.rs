@@ -1,10 +1,9 @@
 //! What nodes receive from each other: the greeting, then frames of calls.
 
 use super::{
-    Target,
+    Corpus, Target,
     grown::{grown, grown_postcard},
 };
-use crate::fuzz::mutation::Corpus;
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt;
 use openraft::raft::{TransferLeaderRequest, VoteRequest};

@@ -1,7 +1,6 @@
 //! What Redis clients send: requests and payloads of `RESTORE`. Patterns, too, which come in requests and queries.
 
-use super::Target;
-use crate::fuzz::mutation::Corpus;
+use super::{Corpus, Target};
 use sojourn_core::{
     Fields, Kind, glob,
     ids::ID_BYTES_MAX,

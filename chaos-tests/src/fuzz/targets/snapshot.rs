@@ -1,7 +1,6 @@
 //! Snapshots of shards that come from other nodes: the file, and the shard that is built from its rows.
 
-use super::{Target, grown::grown_postcard, state::stored_shard};
-use crate::fuzz::mutation::Corpus;
+use super::{Corpus, Target, grown::grown_postcard, state::stored_shard};
 use openraft::alias::SnapshotMetaOf;
 use sojourn_consensus::{
     raft::{Loading, SnapshotFile, SnapshotReader, Types},

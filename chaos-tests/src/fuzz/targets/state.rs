@@ -3,8 +3,7 @@
 //! A panic here would be one on every replica, and again after each restart. So no command may cause one, whatever a node of another
 //! build, or with a fault, has logged.
 
-use super::{Target, grown::grown};
-use crate::fuzz::mutation::Corpus;
+use super::{Corpus, Target, grown::grown};
 use bytes::Bytes;
 use sojourn_consensus::{raft::Proposal, shard::decode_entry};
 use sojourn_core::{

@@ -1,7 +1,6 @@
 //! What other libraries have left in the stores from which sessions move.
 
-use super::Target;
-use crate::fuzz::mutation::Corpus;
+use super::{Corpus, Target};
 use sojourn_stores::{
     StoreSettings,
     codec::{Coding, Form, Layout, Parts, open, seal},

@@ -1,7 +1,6 @@
 //! Texts that clients bring back: minted session ids and tokens. And the hashes by which their passwords are checked.
 
-use super::{Target, grown::grown};
-use crate::fuzz::mutation::Corpus;
+use super::{Corpus, Target, grown::grown};
 use sojourn_cluster::api::passwords;
 use sojourn_core::{
     NamespaceId, RegionId, Slot, Token,

@@ -1,7 +1,6 @@
 //! The binary form of everything that nodes log, store and send each other, in all versions that are read.
 
-use super::{Target, grown::grown};
-use crate::fuzz::mutation::Corpus;
+use super::{Corpus, Target, grown::grown};
 use sojourn_cluster::{
     backend::{
         bulk::{BulkOperation, BulkOutcome},
