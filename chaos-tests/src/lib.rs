@@ -10,6 +10,7 @@ pub mod migration;
 pub mod overload;
 pub mod peers;
 pub mod scale;
+pub mod scenario;
 pub mod sites;
 pub mod upgrade;
 pub mod users;

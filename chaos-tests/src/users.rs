@@ -1,6 +1,9 @@
 //! `chaos-tests users`: how long it takes to list a user's sessions, and what reading the user adds to a save.
 
-use crate::figures::{at, median, table, tell};
+use crate::{
+    figures::{at, median},
+    scenario::{self, Figure, Figures, Scenario, Step},
+};
 use anyhow::{Context, ensure};
 use clap::Args;
 use sojourn_test_kit::{
@@ -35,26 +38,21 @@ pub struct UsersArgs {
     nodes: usize,
 }
 
-/// Runs both measurements and prints them.
-///
-/// # Errors
-/// The region does not start, or gives a wrong answer.
-pub fn run(args: &UsersArgs) -> anyhow::Result<()> {
-    let region = Region::start(&Spec::new("na", args.nodes))?;
-    set_settings(region.nodes(), &[("fields", "auto"), ("user_path", "user"), ("after_destroy", "anonymous")])?;
-    if args.saves > 0 {
-        measure_saves(&region, args.saves)?;
-    }
-    if args.sessions > 0 {
-        measure_listings(&region, args.sessions.div_ceil(SESSIONS_PER_USER))?;
-    }
-    Ok(())
+/// Runs the scenario. Fails as [`scenario::run`] does.
+pub fn run(&UsersArgs { sessions, saves, nodes }: &UsersArgs) -> anyhow::Result<()> {
+    let settings = [("fields", "auto"), ("user_path", "user"), ("after_destroy", "anonymous")];
+    let setup = vec![Step::new("settings", move |stage| set_settings(stage.region().nodes(), &settings))];
+    let users = sessions.div_ceil(SESSIONS_PER_USER);
+    let saving = (saves > 0).then(|| Step::measure("saves", move |stage| measure_saves(stage.region(), saves)));
+    let listing = (users > 0).then(|| Step::measure("listing", move |stage| measure_listings(stage.region(), users)));
+    let (name, steps) = ("users".to_owned(), saving.into_iter().chain(listing).collect());
+    scenario::run(vec![Scenario { name, cluster: Spec::new("na", nodes), setup, steps, ..Scenario::default() }], None)
 }
 
-fn measure_saves(region: &Region, saves: usize) -> anyhow::Result<()> {
+fn measure_saves(region: &Region, saves: usize) -> Figures {
     let plain = r#"{"namespace":"plain","settings":{"db":"1"}}"#;
     ask(region.first().http, "POST", "/v1/namespaces", plain)?;
-    let mut report = table(&["Format", "Bytes", "CPU per save, unread", "With its user", "Added"], 1);
+    let mut figures = Vec::new();
     for format in [Format::Json, Format::Pickle, Format::Php, Format::MessagePack] {
         let (mut unread, mut read, mut added) = (Vec::new(), Vec::new(), Vec::new());
         for _ in 0..ROUNDS {
@@ -64,17 +62,15 @@ fn measure_saves(region: &Region, saves: usize) -> anyhow::Result<()> {
             added.push(100.0 * (with / without - 1.0));
         }
         ensure!(count_sessions(&mut region.first().connect()?, "0-0")? == 1, "no user was found in {format:?}");
-        let [unread, read] = [unread, read].map(|costs| format!("{:.0} µs", median(costs)));
-        report.add_row([
-            format!("{format:?}"),
-            format.session("0-0").len().to_string(),
-            unread,
-            read,
-            format!("{:.1}%", median(added)),
-        ]);
+        let line = [
+            Figure::new("session", format.session("0-0").len() as f64, "bytes"),
+            Figure::new("CPU per save, unread", median(unread), "µs"),
+            Figure::new("with its user", median(read), "µs"),
+            Figure::new("added", median(added), "%"),
+        ];
+        figures.extend(line.map(|figure| figure.in_line(&format!("{format:?}"))));
     }
-    tell(&report.to_string());
-    Ok(())
+    Ok(figures)
 }
 
 /// The CPU time of all nodes for one save in a database.
@@ -91,7 +87,7 @@ fn save_cost_us(region: &Region, database: u32, format: Format, saves: usize) ->
     Ok((cpu() - before) * 1e6 / (each * WRITERS) as f64)
 }
 
-fn measure_listings(region: &Region, users: usize) -> anyhow::Result<()> {
+fn measure_listings(region: &Region, users: usize) -> Figures {
     in_parallel(region.first(), |writer, client| {
         for sessions in Vec::from_iter((writer..users * SESSIONS_PER_USER).step_by(WRITERS)).chunks(100) {
             let pair = |number: &usize| [format!("sess:{number:032}"), format!(r#"{{"user":{}}}"#, number % users)];
@@ -106,12 +102,12 @@ fn measure_listings(region: &Region, users: usize) -> anyhow::Result<()> {
         ensure!(count_sessions(&mut client, &user)? == SESSIONS_PER_USER, "sessions of user {user} are missing");
         times_ms.push(began.elapsed().as_secs_f64() * 1e3);
     }
-    let [p50, p99] = [0.5, 0.99].map(|part| at(&mut times_ms, part).unwrap_or_default());
-    tell(&format!(
-        "Listing {SESSIONS_PER_USER} of {} sessions: p50 {p50:.2} ms, p99 {p99:.2} ms",
-        users * SESSIONS_PER_USER
-    ));
-    Ok(())
+    Ok(vec![
+        Figure::count("sessions of a user", SESSIONS_PER_USER as u64),
+        Figure::count("of", (users * SESSIONS_PER_USER) as u64),
+        Figure::new("p50", at(&mut times_ms, 0.5), "ms"),
+        Figure::new("p99", at(&mut times_ms, 0.99), "ms"),
+    ])
 }
 
 fn count_sessions(client: &mut Client, user: &str) -> anyhow::Result<usize> {

@@ -18,7 +18,7 @@ pub use drive::{Load, Measured, Stop, fill};
 pub use etcd::{EtcdRole, role as etcd_role};
 pub use keys::{Distribution, KEY_BYTES, Keys, key_of};
 pub use nats::create_bucket as create_nats_bucket;
-pub(crate) use net::{connect, runtime};
+pub(crate) use net::runtime;
 pub use resp::Login;
 pub use staggered::{fill_pipelined, fill_staggered};
 pub use steady::{DELAYED_MS, Delays, Done, Going, steady, took_ms};

@@ -1,7 +1,7 @@
 //! A quiet namespace reads, saves and runs a script, while another one saturates the store.
 
 use super::wire::{Batch, Connection, saturate};
-use crate::figures::at;
+use crate::{figures::at, scenario::Figure};
 use futures::future::try_join_all;
 use std::{net::SocketAddr, time::Duration};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -39,7 +39,7 @@ impl Noise {
 }
 
 /// Returns the neighbour's rate, and the quiet namespace's p50, p99 and errors. Latencies count from when a request was due.
-pub async fn measure(nodes: &[SocketAddr], noise: Noise) -> anyhow::Result<[String; 4]> {
+pub async fn measure(nodes: &[SocketAddr], noise: Noise) -> anyhow::Result<[Figure; 4]> {
     let (count, batches) = noise.load();
     let (noisy, mut users) = (Connection::open(nodes, DATABASE, count).await?, Vec::new());
     for (number, mut connection) in (0..).zip(Connection::open(nodes, 0, USERS as usize).await?) {
@@ -66,6 +66,10 @@ pub async fn measure(nodes: &[SocketAddr], noise: Noise) -> anyhow::Result<[Stri
     });
     let (rate, samples) = tokio::try_join!(saturate(noisy, &batches, LENGTH), try_join_all(users))?;
     let (mut times_ms, errors): (Vec<f64>, Vec<usize>) = samples.into_iter().flatten().unzip();
-    let [p50, p99] = [0.5, 0.99].map(|part| format!("{:.0}", at(&mut times_ms, part).unwrap_or(f64::NAN)));
-    Ok([format!("{rate:.0}"), p50, p99, errors.iter().sum::<usize>().to_string()])
+    Ok([
+        Figure::new("its requests", rate, "/s"),
+        Figure::new("quiet p50", at(&mut times_ms, 0.5), "ms"),
+        Figure::new("p99", at(&mut times_ms, 0.99), "ms"),
+        Figure::count("errors", errors.iter().sum::<usize>() as u64),
+    ])
 }

@@ -1,6 +1,7 @@
 //! Saves of existing sessions arrive in open loop, at a multiple of the measured capacity.
 
 use super::wire::{Batch, Connection, saturate};
+use crate::scenario::Figure;
 use futures::future::try_join_all;
 use std::{cell::Cell, net::SocketAddr, time::Duration};
 use tokio::{
@@ -17,8 +18,8 @@ const CONNECTIONS: u32 = 96;
 const PIPELINE: usize = 32;
 
 /// Returns the capacity, the share of it that was served in time, the share of requests that was refused, and how long after the spike
-/// the last request was answered.
-pub async fn measure(nodes: &[SocketAddr], factor: f64) -> anyhow::Result<[String; 4]> {
+/// the last request was answered, if that was within 20 s.
+pub async fn measure(nodes: &[SocketAddr], factor: f64) -> anyhow::Result<[Figure; 4]> {
     let batches = &Batch::saves(PIPELINE);
     let open = || Connection::open(nodes, 0, CONNECTIONS as usize);
     let capacity = saturate(open().await?, batches, CALIBRATION).await?;
@@ -51,10 +52,12 @@ pub async fn measure(nodes: &[SocketAddr], factor: f64) -> anyhow::Result<[Strin
         };
         tokio::try_join!(send, receive)
     });
-    let recovery = match timeout_at(end + RECOVERY_MAX, try_join_all(clients)).await {
-        Ok(ended) => ended.map(|_| format!("{:.1}", end.elapsed().as_secs_f64()))?,
-        Err(_) => format!("over {}", RECOVERY_MAX.as_secs()),
-    };
-    let share = |count: usize, rate: f64| format!("{:.0} %", 100.0 * count as f64 / rate / LENGTH.as_secs_f64());
-    Ok([format!("{capacity:.0}"), share(timely.get(), capacity), share(refused.get(), factor * capacity), recovery])
+    let ended = timeout_at(end + RECOVERY_MAX, try_join_all(clients)).await.ok().transpose()?;
+    let percent = |count: usize, rate: f64| (100.0 * count as f64 / rate / LENGTH.as_secs_f64()).round();
+    Ok([
+        Figure::new("capacity", capacity, "/s"),
+        Figure::new("of it answered within 1 s", percent(timely.get(), capacity), "%"),
+        Figure::new("refused", percent(refused.get(), factor * capacity), "%"),
+        Figure::new("normal after", ended.map(|_| end.elapsed().as_secs_f64()), "s"),
+    ])
 }

@@ -1,7 +1,10 @@
 //! An open-loop mix of requests: they arrive at random times, whether or not earlier ones have been answered.
 
 use super::{Site, User, with_users};
-use crate::figures::at;
+use crate::{
+    figures::{at, tell},
+    scenario::Figure,
+};
 use anyhow::anyhow;
 use rand::Rng;
 use std::{
@@ -105,19 +108,27 @@ impl Mix<'_> {
 }
 
 impl Results {
-    pub fn failures(&self) -> impl Iterator<Item = (Kind, &anyhow::Error)> {
-        self.0.iter().filter_map(|(kind, result)| Some((*kind, result.as_ref().err()?)))
-    }
-
-    /// Page views at home, logins, logouts and failures, for the table.
-    pub fn cells(&self) -> [String; 4] {
-        let shown = |wanted: Kind, part: f64| {
+    /// A line of the report. Only requests that `may_fail` may have.
+    pub fn figures(&self, line: &str, may_fail: impl Fn(Kind) -> bool) -> [Figure; 6] {
+        let took = |what: &str, wanted: Kind, part: f64| {
             let times =
                 self.0.iter().filter(|(kind, _)| *kind == wanted).filter_map(|(_, result)| result.as_ref().ok());
-            at(&mut Vec::from_iter(times.copied()), part)
-                .map_or_else(String::new, |ms| format!("{ms:.*}", usize::from(ms < 100.0)))
+            Figure::new(what, at(&mut Vec::from_iter(times.copied()), part), "ms")
         };
-        let views = format!("{} / {}", shown(Kind::HomeView, 0.5), shown(Kind::HomeView, 0.99));
-        [views, shown(Kind::Login, 0.5), shown(Kind::Logout, 0.5), self.failures().count().to_string()]
+        let (mut failed, mut unexcused) = (0, 0);
+        for (kind, error) in self.0.iter().filter_map(|(kind, result)| Some((*kind, result.as_ref().err()?))) {
+            tell(&format!("  {kind:?}: {:.100}", format!("{error:#}").replace('\n', " ")));
+            failed += 1;
+            unexcused += u64::from(!may_fail(kind));
+        }
+        let figures = [
+            took("page view at home p50", Kind::HomeView, 0.5),
+            took("p99", Kind::HomeView, 0.99),
+            took("login p50", Kind::Login, 0.5),
+            took("logout p50", Kind::Logout, 0.5),
+            Figure::count("failed", failed),
+            Figure::never("failures that no fault excuses", unexcused),
+        ];
+        figures.map(|figure| figure.in_line(line))
     }
 }

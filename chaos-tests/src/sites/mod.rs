@@ -1,8 +1,7 @@
 //! Real web frameworks on three distant regions, beside Redis: what users at home notice of other users and of faults.
 //!
-//! `site` starts the applications of `tests/real/sites` in a `setup`, `mix` sends the requests of each `user`, and `fault` strikes meanwhile.
+//! `site` starts the applications of `tests/real/sites` in a `setup`, and `mix` sends the requests of each `user`.
 
-mod fault;
 mod mix;
 mod setup;
 mod site;
@@ -12,20 +11,18 @@ pub use setup::{Connections, Setup};
 pub use site::{Framework, Site};
 pub use user::{User, with_users};
 
-use crate::figures::{table, tell};
-use anyhow::ensure;
+use crate::{
+    figures::tell,
+    scenario::{self, Fault, Figures, Scenario, recover},
+};
 use clap::Parser;
-use fault::Fault;
-use mix::{Kind, Mix, Results};
+use mix::{Kind, Mix};
 use sojourn_test_kit::{
     client::admin::{AGREED_MAX, DEFAULT_NAMESPACE, change, request, wait_settings},
     cluster::{Cluster, Spec},
     servers::{self, Server},
 };
-use std::{
-    io::{Write, stdout},
-    time::Duration,
-};
+use std::time::Duration;
 
 /// The delay between any two regions, one way.
 pub const DELAY: Duration = Duration::from_millis(80);
@@ -35,7 +32,7 @@ const HOME: usize = 1;
 const REMOTE: usize = 0;
 
 /// Measures Express, Fastify, Django, Better Auth and PHP in mixed traffic on three regions, beside a local Redis.
-#[derive(Debug, Parser)]
+#[derive(Clone, Debug, Parser)]
 pub struct SitesArgs {
     /// Requests per second.
     #[arg(long, value_delimiter = ',', default_value = "100,300", value_parser = clap::value_parser!(u32).range(1..=2_000))]
@@ -51,52 +48,41 @@ pub struct SitesArgs {
     only: Vec<Framework>,
 }
 
-/// Measures and prints a table.
-///
-/// # Errors
-/// Something is not installed, or a request fails that must not.
+/// Runs a scenario for each setup. Fails as [`scenario::run`] does.
 pub fn run(args: &SitesArgs) -> anyhow::Result<()> {
     crate::figures::ensure_optimised_server()?;
-    let mut world = Cluster::start(&Spec { nodes: args.nodes, ..Spec::default() }.in_three_regions(DELAY))?;
+    let setups = Setup::ALL.into_iter().filter(|setup| args.only.is_empty() || args.only.contains(&setup.framework));
+    let scenario = |setup| {
+        let (cluster, args) = (Spec::new("na", args.nodes).in_three_regions(DELAY), args.clone());
+        Scenario::measuring(setup, cluster, move |stage| measure(&args, setup, &mut stage.cluster))
+    };
+    scenario::run(setups.map(scenario).collect(), None)
+}
+
+fn measure(args: &SitesArgs, setup: Setup, world: &mut Cluster) -> Figures {
+    configure(world, &setup.settings())?;
     let redis = Server::start(|address, directory| servers::redis(address, directory, &["--save", ""]))?;
-    let mut table = table(&["application", "store", "requests/s", "page view at home", "login", "logout", "failed"], 2);
-    let mut violations = 0;
-    for setup in Setup::ALL.into_iter().filter(|setup| args.only.is_empty() || args.only.contains(&setup.framework)) {
-        configure(&world, &setup.settings())?;
-        let on_redis = Site::start(setup.for_redis(), "redis", &[redis.address])?;
-        let [home, remote] =
-            [HOME, REMOTE].map(|at| Site::start(setup, world.regions()[at].name(), &world.resp_addresses()[at]));
-        let (home, remote) = (home?, remote?);
-        for &rate in &args.rates {
-            let mut add = |store: &str, results: &Results| {
-                let row = [setup.to_string(), store.to_owned(), rate.to_string()].into_iter().chain(results.cells());
-                let row = Vec::from_iter(row);
-                tell(&row.join(" | "));
-                table.add_row(row);
-            };
-            let mix = Mix { site: &on_redis, remote: &on_redis, other_store: &home, rate, seconds: args.seconds };
-            add("Redis", &mix.run(|| Ok(()))?);
-            let mix = Mix { site: &home, remote: &remote, other_store: &on_redis, ..mix };
-            for fault in Fault::of(setup, args.nodes) {
-                let results = mix.run(|| fault.begin(&mut world))?;
-                add(fault.name(), &results);
-                let may_fail =
-                    |kind| fault != Fault::None && setup.connections != Connections::Package && kind != Kind::HomeView;
-                for (kind, error) in results.failures() {
-                    tell(&format!("  {kind:?}: {:.100}", format!("{error:#}").replace('\n', " ")));
-                    violations += usize::from(!may_fail(kind));
-                }
-                fault.end(&mut world)?;
-            }
+    let on_redis = Site::start(setup.for_redis(), "redis", &[redis.address])?;
+    let start = |at: usize| Site::start(setup, world.regions()[at].name(), &world.resp_addresses()[at]);
+    let (home, remote) = (start(HOME)?, start(REMOTE)?);
+    // Only the Node package promises to hide the last two, and a region needs three nodes to survive the last.
+    let is_package = setup.connections == Connections::Package;
+    let faults = [None, Some((Fault::Freeze, REMOTE)), Some((Fault::Kill, REMOTE)), Some((Fault::KillLeader, HOME))];
+    let faults = &faults[..if is_package { 3 + usize::from(args.nodes >= 3) } else { 2 }];
+    let mut figures = Vec::new();
+    for &rate in &args.rates {
+        let mix = Mix { site: &on_redis, remote: &on_redis, other_store: &home, rate, seconds: args.seconds };
+        figures.extend(mix.run(|| Ok(()))?.figures(&format!("{rate}/s, Redis"), |_| true));
+        let mix = Mix { site: &home, remote: &remote, other_store: &on_redis, ..mix };
+        for fault in faults {
+            let line = format!("{rate}/s, {}", fault.map_or("Sojourn", |(fault, _)| fault.name()));
+            tell(&line);
+            let results = mix.run(|| fault.map_or(Ok(()), |(fault, region)| fault.inject(world, region)))?;
+            figures.extend(results.figures(&line, |kind| fault.is_some() && !is_package && kind != Kind::HomeView));
+            recover(world)?;
         }
     }
-    writeln!(
-        stdout(),
-        "p50 / p99 in ms (p50 for logins and logouts), {} ms round trip\n\n{table}",
-        2 * DELAY.as_millis()
-    )?;
-    ensure!(violations == 0, "{violations} requests failed that no fault excuses");
-    Ok(())
+    Ok(figures)
 }
 
 /// Changes settings of the default namespace, and waits until all nodes know.

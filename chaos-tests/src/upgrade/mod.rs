@@ -3,7 +3,7 @@
 //! The region begins with an earlier build, by default that of the first release. Its nodes get this build, go back to the
 //! earlier one, and get this one again, one at a time. Then the upgrade is finalized, and the earlier build has to refuse.
 
-use crate::figures::tell;
+use crate::scenario::{self, Scenario, Stage, Step, Users};
 use anyhow::{Context, ensure};
 use clap::Parser;
 use sojourn_admin::api::Upgrade;
@@ -13,23 +13,17 @@ use sojourn_test_kit::{
         outcome::Wording,
         resp::Reply,
     },
-    cluster::{Cluster, Node, Region, Spec, sojourn_binary},
+    cluster::{Node, Region, Spec, sojourn_binary},
     released, until_done, wait_until,
-    workload::{self, LogoutWay, Options, Report, User, Workload},
+    workload::{LogoutWay, Options},
 };
 use std::{
-    io::{Write, stdout},
-    ops::Range,
     path::{Path, PathBuf},
     time::Duration,
 };
-use tempfile::TempDir;
 
 /// How long an earlier build may take to refuse.
 const REFUSE_TIMEOUT: Duration = Duration::from_secs(180);
-
-/// After this time a region has what another one was told.
-const SETTLE_TIME: Duration = Duration::from_secs(3);
 
 /// Replaces the build of a region's nodes one by one while users visit.
 #[derive(Debug, Parser)]
@@ -45,124 +39,55 @@ pub struct UpgradeArgs {
     visitors: usize,
 }
 
-/// Runs it with the build that the arguments name, and prints the table.
-///
-/// # Errors
-/// A node does not start, or a promise was broken.
+/// Runs the scenario that the arguments name. Fails as [`scenario::run`] does.
 pub fn run(args: &UpgradeArgs) -> anyhow::Result<()> {
-    let of = if args.world { upgrade_world } else { upgrade_region };
-    let report = of(args.from.as_deref(), args.visitors, &mut tell)?;
-    writeln!(stdout(), "{report}")?;
-    report.check()
-}
-
-/// Replaces the build `from`, by default that of the first release, by this one in all nodes of a region.
-///
-/// # Errors
-/// See [`run`]; broken promises are in the report.
-pub fn upgrade_region(from: Option<&Path>, users: usize, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Report> {
-    let builds = Builds::find(from)?;
-    let mut region = Region::start(&builds.earlier_region())?;
-    let visitors = start_visitors(0..users, &region)?;
-    visitors.go_on()?;
-    let mut report = Report::default();
-    let there_and_back = [(0, true), (1, true), (1, false), (0, false), (0, true), (1, true), (2, true)];
-    for (position, is_new) in there_and_back {
-        let step = format!("node {} gets the {} build", position + 1, if is_new { "new" } else { "old" });
-        tell(&step);
-        replace(&mut region, position, if is_new { &builds.new } else { &builds.old })
-            .and_then(|()| visitors.go_on())
-            .with_context(|| format!("{step}\n{}", region.tails()))?;
-        report.rows.push((step, visitors.take_counts()));
+    let unpacked = tempfile::tempdir()?;
+    let old = args.from.clone().map_or_else(|| released::sojourn(released::FIRST, unpacked.path()), Ok)?;
+    let [old, new] = [std::path::absolute(old)?, std::path::absolute(sojourn_binary()?)?];
+    let gets = |region: usize, node: usize, build: &PathBuf| {
+        let age = if *build == new { "new" } else { "old" };
+        let (name, build) = (format!("node {} of region {} gets the {age} build", node + 1, region + 1), build.clone());
+        Step::new(name, move |stage| replace(&mut stage.cluster.regions_mut()[region], node, &build))
+    };
+    let mut cluster = Spec::default().program(&old);
+    let mut steps = Vec::new();
+    if args.world {
+        cluster = cluster.in_three_regions(Duration::ZERO);
+        steps.extend(
+            (0..3)
+                .flat_map(|region| (0..3).map(move |node| (region, node)))
+                .map(|(region, node)| gets(region, node, &new)),
+        );
+        steps.push(Step::new("the upgrade is finalized", finalize_regions));
+    } else {
+        let there_and_back = [(0, &new), (1, &new), (1, &old), (0, &old), (0, &new), (1, &new), (2, &new)];
+        steps.extend(there_and_back.map(|(node, build)| gets(0, node, build)));
+        steps.push(Step::new("the upgrade is finalized", move |stage| finalize_region(stage, &old, &new)));
     }
-    revokes(region.nodes()).context("before the upgrade is finalized")?;
-    let is_same_format = is_finalized(&region.nodes()[0])?;
-    tell("the upgrade is finalized");
-    finalize(region.nodes(), region.nodes())?;
-    revokes(region.nodes()).context("after the upgrade was finalized")?;
-    visitors.go_on()?;
-    report.rows.push(("the upgrade is finalized".to_owned(), visitors.take_counts()));
-    if !is_same_format {
-        refuses(&mut region, &builds.old)?;
-        replace(&mut region, 0, &builds.new)?;
-        visitors.go_on()?;
-    }
-    let counts = visitors.stop_at(region.first())?;
-    report.rows.push(("the old build has tried to come back".to_owned(), counts));
-    Ok(report)
-}
-
-fn start_visitors(numbers: Range<usize>, region: &Region) -> anyhow::Result<Workload> {
     let options = Options { logouts: LogoutWay::PLAIN, wording: Wording::Legacy, ..Options::default() };
-    Workload::run(numbers.map(|number| User::new(number, region.nodes(), options)), workload::visit)
+    let users = Some(Users::visitors(args.visitors, options));
+    scenario::run(vec![Scenario { name: "upgrade".to_owned(), cluster, users, steps, ..Scenario::default() }], None)
 }
 
-/// Upgrades a world of three regions, one after the other.
-///
-/// # Errors
-/// See [`run`]; broken promises are in the report.
-pub fn upgrade_world(from: Option<&Path>, users: usize, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Report> {
-    let builds = Builds::find(from)?;
-    let mut world = Cluster::start(&builds.earlier_region().in_three_regions(Duration::ZERO))?;
-    let visit = |(region, first): (&Region, usize)| start_visitors(first..first + users, region);
-    let visitors: Vec<Workload> =
-        world.regions().iter().zip((0..).step_by(users)).map(visit).collect::<anyhow::Result<_>>()?;
-    let go_on = || visitors.iter().try_for_each(Workload::go_on);
-    let mut report = Report::default();
-    let mut note = |step: String| report.rows.push((step, Workload::take_all_counts(&visitors)));
-    for region in 0..world.regions().len() {
-        for position in 0..world.regions()[region].nodes().len() {
-            let step = format!("node {} of {} gets the new build", position + 1, world.regions()[region].name());
-            tell(&step);
-            replace(&mut world.regions_mut()[region], position, &builds.new)
-                .and_then(|()| go_on())
-                .with_context(|| format!("{step}\n{}", world.tails()))?;
-            note(step);
-        }
+/// Revocations work before and after it, and then the old build has to refuse the data.
+fn finalize_region(stage: &mut Stage, old: &Path, new: &Path) -> anyhow::Result<()> {
+    let nodes = stage.region().nodes();
+    revokes(nodes).context("before the upgrade is finalized")?;
+    let is_same_format = is_finalized(&nodes[0])?;
+    finalize(nodes, nodes)?;
+    revokes(nodes).context("after the upgrade was finalized")?;
+    if is_same_format {
+        return Ok(());
     }
-    has_no_areas_yet(&world.regions()[0])?;
-    tell("the upgrade is finalized");
-    for region in world.regions() {
-        finalize(world.regions()[0].nodes(), region.nodes())?;
-    }
-    go_on()?;
-    note("the upgrade is finalized".to_owned());
-    for error in visitors.iter().flat_map(Workload::errors) {
-        tell(&format!("failed again: {error}"));
-    }
-    for (number, visitors) in visitors.into_iter().enumerate() {
-        // Each region has what users of the next one were told.
-        let next = &world.regions()[(number + 1) % world.regions().len()];
-        let (mut client, mut has_settled) = (next.first().connect()?, false);
-        let counts = visitors.stop(|session| {
-            if !std::mem::replace(&mut has_settled, true) {
-                std::thread::sleep(SETTLE_TIME);
-            }
-            client.get(session)
-        })?;
-        report.rows.push((format!("looked at from {}", next.name()), counts));
-    }
-    Ok(report)
+    stage.wait_for_saves(40)?;
+    refuses(stage.region(), old)?;
+    replace(stage.region(), 0, new)
 }
 
-/// The two binaries.
-struct Builds {
-    old: PathBuf,
-    new: PathBuf,
-    _unpacked: TempDir,
-}
-
-impl Builds {
-    fn find(from: Option<&Path>) -> anyhow::Result<Self> {
-        let unpacked = tempfile::tempdir()?;
-        let old =
-            from.map_or_else(|| released::sojourn(released::FIRST, unpacked.path()), |from| Ok(from.to_owned()))?;
-        Ok(Self { old, new: sojourn_binary()?, _unpacked: unpacked })
-    }
-
-    fn earlier_region(&self) -> Spec {
-        Spec { program: Some(self.old.clone()), ..Spec::default() }
-    }
+fn finalize_regions(stage: &mut Stage) -> anyhow::Result<()> {
+    let regions = stage.cluster.regions();
+    has_no_areas_yet(&regions[0])?;
+    regions.iter().try_for_each(|region| finalize(regions[0].nodes(), region.nodes()))
 }
 
 fn replace(region: &mut Region, position: usize, build: &Path) -> anyhow::Result<()> {

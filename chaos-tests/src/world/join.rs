@@ -3,10 +3,13 @@
 //! The load is open and steady: a write that has to wait counts from when it was due.
 
 use super::{
-    Plan, Row,
+    Plan,
     loads::{VALUE_BYTES, create, updates},
 };
-use crate::load::{Delays, Going, Target, Values, steady};
+use crate::{
+    load::{Delays, Going, Target, Values, steady},
+    scenario::{Figure, Figures},
+};
 use sojourn_test_kit::{client::admin::is_spread, cluster::Cluster, wait_until};
 use std::{
     thread::sleep,
@@ -22,7 +25,7 @@ const RATIO_WANTED_MAX: f64 = 3.0;
 /// The longest that joining may take.
 const JOIN_MAX: Duration = Duration::from_secs(600);
 
-pub(super) fn run(plan: &Plan, world: &mut Cluster) -> anyhow::Result<Vec<Row>> {
+pub(super) fn run(plan: &Plan, world: &mut Cluster) -> Figures {
     // A node gets no sessions from a shard that has them all: the three nodes that it is on are enough.
     let region = &world.regions()[0];
     region.spread(JOIN_MAX)?;
@@ -38,9 +41,9 @@ pub(super) fn run(plan: &Plan, world: &mut Cluster) -> anyhow::Result<Vec<Row>> 
         (spread - added).as_secs_f64()
     );
     Ok(vec![
-        Row::new("write p99 before a node joins its region", before.p99_ms, "ms"),
-        Row::new("write p99 while replicas move to it", joining.p99_ms, "ms").note(note),
-        Row::new("write p99 while replicas move, times that before", joining.p99_ms / before.p99_ms, "")
+        Figure::new("write p99 before a node joins its region", before.p99_ms, "ms"),
+        Figure::new("write p99 while replicas move to it", joining.p99_ms, "ms").note(note),
+        Figure::new("write p99 while replicas move, times that before", joining.p99_ms / before.p99_ms, "")
             .wanted(RATIO_WANTED_MAX),
     ])
 }

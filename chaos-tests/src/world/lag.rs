@@ -4,16 +4,20 @@
 //! Every region is written to at a steady rate. Beside that probes write a session in one region and read it in another until
 //! they see it; each read counts from its beginning to its end, so a probe is late rather than early.
 
-use super::{Plan, Row, asker::Asker, loads};
-use crate::{figures::at, load::runtime};
-use anyhow::{Context, ensure};
-use futures::future::try_join_all;
-use sojourn_test_kit::{client::resp::Reply, cluster::Cluster};
+use super::{Plan, loads};
+use crate::{
+    figures::at,
+    scenario::{Figure, Figures},
+};
+use anyhow::{Context, anyhow, ensure};
+use sojourn_test_kit::{
+    client::resp::Reply,
+    cluster::{Cluster, Node},
+};
 use std::{
-    net::SocketAddr,
+    thread::{scope, sleep},
     time::{Duration, Instant},
 };
-use tokio::time::sleep;
 
 /// Connections of each region's load: so many that a write hardly ever waits for one.
 const CONNECTIONS: usize = 64;
@@ -31,66 +35,63 @@ const LOOK_EVERY: Duration = Duration::from_millis(1);
 /// A write that is not seen for so long is lost.
 const SEEN_MAX: Duration = Duration::from_secs(120);
 
-pub(super) fn run(plan: &Plan, world: &Cluster) -> anyhow::Result<Vec<Row>> {
+pub(super) fn run(plan: &Plan, world: &Cluster) -> Figures {
     let rows = plan.lag_writes_per_s.iter().map(|writes_per_s| under_load(plan, world, *writes_per_s));
     loads::with_replica_reads(world, || Ok(rows.collect::<anyhow::Result<Vec<_>>>()?.concat()))
 }
 
-fn under_load(plan: &Plan, world: &Cluster, writes_per_s: f64) -> anyhow::Result<Vec<Row>> {
+fn under_load(plan: &Plan, world: &Cluster, writes_per_s: f64) -> Figures {
     let loads = loads::begin(plan, world.regions(), CONNECTIONS, writes_per_s)?;
-    std::thread::sleep(plan.warm_up);
-    let runtime = runtime()?;
+    sleep(plan.warm_up);
     let until = Instant::now() + plan.measured;
-    let (from, probed) = (Instant::now(), runtime.block_on(probe_all(plan, world, until)));
+    let (from, probed) = (Instant::now(), probe_all(plan, world, until));
     let mut written_ms = loads::end(loads, from..until)?;
     let mut lags_ms = probed?;
     let (probes, rate) = (lags_ms.len(), format!("{writes_per_s:.0} writes/s in each region"));
     let part = |values: &mut Vec<f64>, part| at(values, part).context("nothing was measured");
     let took = part(&mut written_ms, 0.99)?;
     Ok(vec![
-        Row::new(format!("lag above the delay p50, {rate}"), part(&mut lags_ms, 0.5)?, "ms"),
-        Row::new(format!("lag above the delay p99, {rate}"), part(&mut lags_ms, 0.99)?, "ms")
+        Figure::new(format!("lag above the delay p50, {rate}"), part(&mut lags_ms, 0.5)?, "ms"),
+        Figure::new(format!("lag above the delay p99, {rate}"), part(&mut lags_ms, 0.99)?, "ms")
             .wanted(100.0)
             .note(format!("{probes} probes; those writes took p99 {took:.2} ms")),
     ])
 }
 
-async fn probe_all(plan: &Plan, world: &Cluster, until: Instant) -> anyhow::Result<Vec<f64>> {
-    let addresses = world.resp_addresses();
-    let pairs = (0..addresses.len()).flat_map(|from| (0..addresses.len()).map(move |to| (from, to)));
+fn probe_all(plan: &Plan, world: &Cluster, until: Instant) -> anyhow::Result<Vec<f64>> {
+    let regions = world.regions();
+    let pairs = (0..regions.len()).flat_map(|from| (0..regions.len()).map(move |to| (from, to)));
     let probes = pairs.filter(|(from, to)| from != to).flat_map(|pair| (0..PROBES_PER_PAIR).map(move |n| (pair, n)));
-    let probes = probes.map(|((from, to), number)| {
-        let at = |region: usize| addresses[region][number % addresses[region].len()];
-        probe((at(from), at(to)), format!("probe:{from}:{to}:{number}"), plan.delay, until)
-    });
-    Ok(try_join_all(probes).await?.into_iter().flatten().collect())
+    scope(|scope| {
+        let probes = Vec::from_iter(probes.map(|((from, to), number)| {
+            let [writer, reader] = [from, to].map(|region| &regions[region].nodes()[number]);
+            scope.spawn(move || probe(writer, reader, &format!("probe:{from}:{to}:{number}"), plan.delay, until))
+        }));
+        let lags_ms = probes.into_iter().map(|probe| probe.join().map_err(|_| anyhow!("a probe panicked"))?);
+        Ok(lags_ms.collect::<anyhow::Result<Vec<_>>>()?.concat())
+    })
 }
 
 /// Lags in ms of one session's writes.
-async fn probe(
-    (from, to): (SocketAddr, SocketAddr),
-    session: String,
-    delay: Duration,
-    until: Instant,
-) -> anyhow::Result<Vec<f64>> {
-    let (mut writer, mut reader, mut lags_ms) = (Asker::new(from), Asker::new(to), Vec::new());
+fn probe(writer: &Node, reader: &Node, session: &str, delay: Duration, until: Instant) -> anyhow::Result<Vec<f64>> {
+    let (mut writer, mut reader, mut lags_ms) = (writer.connect()?, reader.connect()?, Vec::new());
     for number in 0_u64.. {
         // One at least, however slow the machine is.
         if Instant::now() >= until && !lags_ms.is_empty() {
             break;
         }
         let (session, value) = (format!("{session}:{}", number % SESSIONS_PER_PROBE), number.to_string());
-        let written = writer.until_answered(&[b"SET", session.as_bytes(), value.as_bytes(), b"EX", b"3600"]).await?;
+        let written = writer.until_answered(&[b"SET", session.as_bytes(), value.as_bytes(), b"EX", b"3600"])?;
         ensure!(written == Reply::Okay, "{session} cannot be written: {written:?}");
         let acknowledged = Instant::now();
-        sleep(delay.saturating_sub(EARLY)).await;
+        sleep(delay.saturating_sub(EARLY));
         loop {
-            let read = reader.until_answered(&[b"GET", session.as_bytes()]).await?;
+            let read = reader.until_answered(&[b"GET", session.as_bytes()])?;
             if read == Reply::BulkString(value.clone().into_bytes()) {
                 break;
             }
             ensure!(acknowledged.elapsed() < SEEN_MAX, "{session} is not seen in another region: {read:?}");
-            sleep(LOOK_EVERY).await;
+            sleep(LOOK_EVERY);
         }
         // What is not known at all is asked for elsewhere, which is no copy's doing.
         if number >= SESSIONS_PER_PROBE {

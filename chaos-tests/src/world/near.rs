@@ -2,10 +2,13 @@
 //! region.
 
 use super::{
-    Plan, Row,
+    Plan,
     revoke::{AT_ONCE, client_of},
 };
-use crate::figures::at;
+use crate::{
+    figures::at,
+    scenario::{Figure, Figures},
+};
 use anyhow::{Context, bail, ensure};
 use futures::{
     future::try_join,
@@ -33,7 +36,7 @@ const READ_NS_WANTED: f64 = 1e3;
 const LOOK_EVERY: Duration = Duration::from_millis(1);
 const LOOK_MAX: Duration = Duration::from_secs(120);
 
-pub(super) async fn measure(plan: &Plan, world: &Cluster) -> anyhow::Result<Vec<Row>> {
+pub(super) async fn measure(plan: &Plan, world: &Cluster) -> Figures {
     let [here, there, ..] = world.regions() else { bail!("a world has several regions") };
     let here = client_of(here).near_cache(BYTES_MAX, AGE_MAX).connect().await?;
     let there = client_of(there).connect().await?;
@@ -44,8 +47,8 @@ pub(super) async fn measure(plan: &Plan, world: &Cluster) -> anyhow::Result<Vec<
     // A way there and back, and 50 ms.
     let wanted_ms = 2e3 * plan.delay.as_secs_f64() + 50.0;
     Ok(vec![
-        Row::new("a read from the near cache p50", read_ns, "ns").wanted(READ_NS_WANTED),
-        Row::new("a revoked user is gone from a near cache in another region p99", gone_ms, "ms")
+        Figure::new("a read from the near cache p50", read_ns, "ns").wanted(READ_NS_WANTED),
+        Figure::new("a revoked user is gone from a near cache in another region p99", gone_ms, "ms")
             .wanted(wanted_ms)
             .note("counted from when the revocation is asked for"),
     ])

@@ -4,12 +4,13 @@
 //! only for sessions that are read often enough to keep their lease.
 
 use super::{
-    Plan, Row,
+    Plan,
     loads::{self, VALUE_BYTES, until_followed, with_replica_reads},
 };
 use crate::{
     figures::at,
     load::{Keys, Load, Operation, Target, fill, steady},
+    scenario::{Figure, Figures},
 };
 use anyhow::Context;
 use sojourn_test_kit::cluster::{Cluster, Region};
@@ -25,7 +26,7 @@ const LEASED_SESSIONS: u64 = 32;
 /// The rate of reads that each take a WAN round trip. At a higher one they would queue for a connection.
 const UNLEASED_READS_PER_S: f64 = 50.0;
 
-pub(super) fn run(plan: &Plan, world: &Cluster) -> anyhow::Result<Vec<Row>> {
+pub(super) fn run(plan: &Plan, world: &Cluster) -> Figures {
     let [home, abroad, ..] = world.regions() else { anyhow::bail!("a world has several regions") };
     fill(&Target::of(home), 0..plan.sessions, VALUE_BYTES, CONNECTIONS)?;
     until_followed(world, plan.sessions)?;
@@ -35,12 +36,12 @@ pub(super) fn run(plan: &Plan, world: &Cluster) -> anyhow::Result<Vec<Row>> {
     {
         let took_ms = p99(&mut read(plan, abroad, sessions, per_s)?)?;
         let what = format!("read p99 of another region's sessions in `strong`, {what}");
-        rows.push(Row::new(what, took_ms, "ms").note(format!("{per_s:.0} reads/s of {sessions} sessions")));
+        rows.push(Figure::new(what, took_ms, "ms").note(format!("{per_s:.0} reads/s of {sessions} sessions")));
     }
     Ok(rows)
 }
 
-fn compare_with_home(plan: &Plan, home: &Region, abroad: &Region) -> anyhow::Result<Vec<Row>> {
+fn compare_with_home(plan: &Plan, home: &Region, abroad: &Region) -> Figures {
     let (mut at_home, mut away) = (Vec::new(), Vec::new());
     for _ in 0..TURNS {
         at_home.extend(read(plan, home, plan.sessions, plan.operations_per_s)?);
@@ -49,9 +50,9 @@ fn compare_with_home(plan: &Plan, home: &Region, abroad: &Region) -> anyhow::Res
     let note = format!("{:.0} reads/s, `bounded`", plan.operations_per_s);
     let (home_ms, away_ms) = (p99(&mut at_home)?, p99(&mut away)?);
     Ok(vec![
-        Row::new("read p99 at home", home_ms, "ms").note(note.clone()),
-        Row::new("read p99 of another region's sessions", away_ms, "ms").note(note.clone()),
-        Row::new("read p99 of another region's sessions, times that at home", away_ms / home_ms, "").wanted(1.5),
+        Figure::new("read p99 at home", home_ms, "ms").note(note.clone()),
+        Figure::new("read p99 of another region's sessions", away_ms, "ms").note(note.clone()),
+        Figure::new("read p99 of another region's sessions, times that at home", away_ms / home_ms, "").wanted(1.5),
     ])
 }
 

@@ -1,7 +1,11 @@
 //! How long it takes to log a user out everywhere, with all regions up, and whether the user is out then.
 
-use super::{Plan, Row, near};
-use crate::{figures::at, load::runtime};
+use super::{Plan, near};
+use crate::{
+    figures::at,
+    load::runtime,
+    scenario::{Figure, Figures},
+};
 use anyhow::{Context, ensure};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use sojourn_client::{Builder, Client, NewSession};
@@ -15,7 +19,7 @@ pub(super) const AT_ONCE: usize = 8;
 const DEADLINE: Duration = Duration::from_secs(120);
 const EVERYWHERE_MAX: Duration = Duration::from_secs(60);
 
-pub(super) fn run(plan: &Plan, world: &Cluster) -> anyhow::Result<Vec<Row>> {
+pub(super) fn run(plan: &Plan, world: &Cluster) -> Figures {
     let runtime = runtime()?;
     let (mut took_ms, left): (Vec<f64>, Vec<u64>) = runtime.block_on(revoke_all(plan, world))?.into_iter().unzip();
     let near = runtime.block_on(near::measure(plan, world))?;
@@ -24,9 +28,9 @@ pub(super) fn run(plan: &Plan, world: &Cluster) -> anyhow::Result<Vec<Row>> {
     let wanted_ms = 2e3 * plan.delay.as_secs_f64() + 200.0;
     let mut part = |part| at(&mut took_ms, part).context("nobody was logged out");
     let mut rows = vec![
-        Row::new("a user is revoked in all regions p50", part(0.5)?, "ms"),
-        Row::new("a user is revoked in all regions p99", part(0.99)?, "ms").wanted(wanted_ms).note(note),
-        Row::never("sessions of revoked users that were found after", left.iter().sum()),
+        Figure::new("a user is revoked in all regions p50", part(0.5)?, "ms"),
+        Figure::new("a user is revoked in all regions p99", part(0.99)?, "ms").wanted(wanted_ms).note(note),
+        Figure::never("sessions of revoked users that were found after", left.iter().sum()),
     ];
     rows.extend(near);
     Ok(rows)

@@ -3,15 +3,16 @@
 //! The load is a third of what the whole world can do, and open: a write that has to wait counts from when it was due.
 
 use super::{
-    Plan, Row,
+    Plan,
     loads::{self, updates},
 };
 use crate::{
     figures::at,
     load::{Stop, Target},
+    scenario::{Fault, Figure, Figures},
 };
 use anyhow::{Context, anyhow};
-use sojourn_test_kit::cluster::{Region, Spec};
+use sojourn_test_kit::cluster::{Cluster, Region, Spec};
 use std::{slice, thread};
 
 /// Connections of each region while its saturation is looked for.
@@ -26,24 +27,22 @@ const LOAD_PART: f64 = 1.0 / 3.0;
 /// However slow the machine was while that was measured: without writes there is nothing to watch.
 const WRITES_PER_S_MIN: f64 = 30.0;
 
-pub(super) fn run(plan: &Plan) -> anyhow::Result<Vec<Row>> {
-    let world = plan.start(Vec::new())?;
-    let saturation = saturation(plan, world.regions()).with_context(|| world.tails())?;
+pub(super) fn run(plan: &Plan, world: &mut Cluster) -> Figures {
+    let saturation = saturation(plan, world.regions())?;
     let total_per_s = (saturation * LOAD_PART).max(WRITES_PER_S_MIN);
-    let together_ms = p99_ms(plan, world.regions(), total_per_s).with_context(|| world.tails())?;
-    drop(world);
+    let together_ms = p99_ms(plan, world.regions(), total_per_s)?;
+    (0..world.regions().len()).try_for_each(|region| Fault::Kill.inject(world, region))?;
     let region = Region::start(&Spec { place: plan.place.clone(), ..Spec::default() })?;
     let alone = slice::from_ref(&region);
-    // It has behind it what the three had: its leads stay where they are, and its log has grown.
-    plan.wait_settled(alone)?;
+    // It has behind it what the three had: its log has grown.
     self::saturation(plan, alone).with_context(|| region.tails())?;
     let alone_ms = p99_ms(plan, alone, total_per_s).with_context(|| region.tails())?;
     let load = format!("{total_per_s:.0} writes/s in all");
     Ok(vec![
-        Row::new("saturation of three regions together", saturation, "writes/s"),
-        Row::new(format!("write p99 of one region alone, {load}"), alone_ms, "ms"),
-        Row::new(format!("write p99 in three regions, {load}"), together_ms, "ms"),
-        Row::new("write p99 with streams, times that of one region alone", together_ms / alone_ms, "").wanted(1.5),
+        Figure::new("saturation of three regions together", saturation, "writes/s"),
+        Figure::new(format!("write p99 of one region alone, {load}"), alone_ms, "ms"),
+        Figure::new(format!("write p99 in three regions, {load}"), together_ms, "ms"),
+        Figure::new("write p99 with streams, times that of one region alone", together_ms / alone_ms, "").wanted(1.5),
     ])
 }
 

@@ -13,7 +13,6 @@ mod express;
 mod fuzz;
 mod laravel;
 mod libraries;
-mod losses;
 mod migration;
 mod outside;
 mod sites;
@@ -22,6 +21,12 @@ mod upgrade;
 mod world;
 
 use std::{ffi::OsStr, process::Command};
+
+/// Runs `chaos-tests` with the CPU to itself, and returns its report.
+fn scenarios(arguments: &[&str]) -> anyhow::Result<String> {
+    let _cpu = sojourn_test_kit::budget::reserve_all();
+    sojourn_test_kit::run(Command::new(env!("CARGO_BIN_EXE_chaos-tests")).args(arguments))
+}
 
 /// A program that leaves the processors to whoever waits for answers. `.ci/run` has others that come after it, as nobody waits for them.
 fn beside(program: impl AsRef<OsStr>) -> Command {

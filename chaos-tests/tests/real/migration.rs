@@ -1,26 +1,24 @@
 //! Sessions move from Redis to Sojourn and back while users visit, and nodes and that Redis are killed.
 
-use crate::app::required;
-use sojourn_chaos_tests::migration::{Plan, migrate, mishaps, world};
+use crate::{app::required, scenarios};
+use sojourn_chaos_tests::{migration::mishaps, scenario};
 
 #[test]
 #[ignore = "every phase twice, with faults: run by .ci/full"]
 fn nobody_notices_that_sessions_move_there_and_back() -> anyhow::Result<()> {
-    let _cpu = sojourn_test_kit::budget::reserve_all();
     if required("redis-server").is_none() {
         return Ok(());
     }
-    migrate(&Plan::quick(), &mut |_| {})?.check()
+    scenarios(&["migrate", "--quick", "--visitors", "6"]).map(drop)
 }
 
 #[test]
 #[ignore = "three regions and two Sentinel failovers: run by .ci/full"]
 fn three_regions_migrate_through_a_region_loss_and_failovers_of_the_old_store() -> anyhow::Result<()> {
-    let _cpu = sojourn_test_kit::budget::reserve_all();
     if required("redis-server").is_none() {
         return Ok(());
     }
-    world::migrate(1, 2, &mut |_| {})?.check()
+    scenarios(&["migrate", "--world", "--quick", "--visitors", "6"]).map(drop)
 }
 
 #[test]
@@ -30,5 +28,5 @@ fn mishaps_log_nobody_out() -> anyhow::Result<()> {
     if ["redis-server", "pgbouncer"].into_iter().any(|program| required(program).is_none()) {
         return Ok(());
     }
-    mishaps::play("", 3_000, &mut |_| {})
+    scenario::run(vec![mishaps::scenario("", 3_000)?], None)
 }

@@ -1,15 +1,14 @@
 //! Rolling upgrades from each release: a region's nodes get this build one by one, go back, and get it again, while users visit.
 
-use sojourn_chaos_tests::upgrade::upgrade_region;
 use sojourn_test_kit::released;
 
 fn upgrade_from(commit: &str) -> anyhow::Result<()> {
     if !released::are_available() {
         return Ok(());
     }
-    let _cpu = sojourn_test_kit::budget::reserve_all();
     let directory = tempfile::tempdir()?;
-    upgrade_region(Some(&released::sojourn(commit, directory.path())?), 6, &mut |_| {})?.check()
+    let old = released::sojourn(commit, directory.path())?;
+    crate::scenarios(&["upgrade", "--visitors", "6", "--from", &old.to_string_lossy()]).map(drop)
 }
 
 #[test]

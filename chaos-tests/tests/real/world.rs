@@ -1,27 +1,17 @@
-//! The figures of a world, with tiny counts: that each is measured, and that nothing that was destroyed comes back.
+//! The scenarios of three regions, with tiny counts: that each is measured, and passes its checks.
 
-use anyhow::Context;
-use sojourn_chaos_tests::world::{Figure, Plan, Row, measure};
+use serde_json::Value;
 
 #[test]
 #[ignore = "long scenario matrix: run by .ci/full"]
-fn every_figure_of_a_world_is_measured() -> anyhow::Result<()> {
-    let _cpu = sojourn_test_kit::budget::reserve_all();
-    // Those of lost regions have tests of their own.
-    let figures = Figure::ALL.into_iter().filter(|figure| !matches!(figure, Figure::Geo | Figure::Cut));
-    let plan = Plan { figures: figures.collect(), ..Plan::smoke(std::env::temp_dir()) };
-    let report = measure(&plan, &mut |_| {})?;
-    for figure in plan.figures {
-        let of_figure = |row: &&Row| row.figure == figure.name();
-        let row = report.rows.iter().find(of_figure).with_context(|| format!("no row of {}", figure.name()))?;
-        assert!(row.value.is_some() || row.note.starts_with("not yet"), "{row}");
+fn every_scenario_of_three_regions_is_measured_and_passes() -> anyhow::Result<()> {
+    let json = tempfile::NamedTempFile::new()?;
+    let shown = crate::scenarios(&["world", "--smoke", "--json", &json.path().to_string_lossy()])?;
+    assert!(shown.contains("lag above the delay p99") && shown.contains("undone logouts"), "{shown}");
+    let report: Value = serde_json::from_reader(json)?;
+    for name in "writes lag reads bytes revoke resurrect join lost geo cut frozen".split(' ') {
+        let mut rows = report["rows"].as_array().into_iter().flatten();
+        assert!(rows.any(|row| row["figure"] == name && row["value"].is_number()), "no figure of {name}: {shown}");
     }
-    for what in ["sessions of revoked users", "destroyed sessions that came back"] {
-        let row = report.rows.iter().find(|row| row.what.starts_with(what)).context(what)?;
-        assert_eq!(row.value, Some(0.0), "{row}");
-    }
-    let json = serde_json::to_value(&report)?;
-    assert!(json["rows"].as_array().is_some_and(|rows| rows.len() == report.rows.len()));
-    assert!(report.to_string().contains("lag above the delay p99"));
     Ok(())
 }

@@ -82,6 +82,12 @@ impl Spec {
         }
     }
 
+    /// For a scenario that starts its own servers.
+    pub fn without_nodes() -> Self {
+        // With a program, the workspace's is not built.
+        Self::new("na", 0).program("unused")
+    }
+
     /// Makes it three regions with the same one-way delay on each link.
     #[must_use]
     pub fn in_three_regions(self, delay: Duration) -> Self {

@@ -6,13 +6,13 @@ mod report;
 mod requests;
 mod user;
 
-pub use report::{Counts, Done, Report};
-pub use requests::{LogoutWay, version_of};
+pub use report::{Counts, Done};
+pub use requests::LogoutWay;
 pub use user::{Failure, Options, Step, User};
 
 use crate::{
-    cluster::Node,
-    history::{Event, History, Operation, now_ms},
+    cluster::{Node, Region},
+    history::{History, Operation},
     wait_until,
 };
 use anyhow::{anyhow, ensure};
@@ -21,7 +21,6 @@ use std::{
     collections::BTreeSet,
     mem,
     ops::Range,
-    slice,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -72,7 +71,6 @@ pub struct Workload {
 struct Signals {
     stop: AtomicBool,
     waits: AtomicBool,
-    is_suspended: AtomicBool,
 }
 
 impl Workload {
@@ -98,9 +96,7 @@ impl Workload {
             workload.progress.push(user.progress.clone());
             workload.threads.push(thread::Builder::new().spawn(move || {
                 while !signals.stop.load(Ordering::Relaxed) {
-                    if !signals.is_suspended.load(Ordering::Relaxed)
-                        && let Err(error) = user.attempt(&mut step)
-                    {
+                    if let Err(error) = user.attempt(&mut step) {
                         user.progress.lock().errors.insert(format!("{error:#}"));
                         signals.stop.store(true, Ordering::Relaxed);
                         return Err(error);
@@ -115,22 +111,17 @@ impl Workload {
 
     /// Waits until every user was answered some more times.
     pub fn go_on(&self) -> anyhow::Result<()> {
-        Self::all_go_on(slice::from_ref(self))
+        Self::all_save(&[self], VISITS_A_SESSION)
     }
 
-    /// The same for several groups of users, who are all waited for at the same time.
-    pub fn all_go_on(all: &[Self]) -> anyhow::Result<()> {
-        Self::all_visit(all, VISITS_A_SESSION)
-    }
-
-    /// Waits until every user of these groups has made so many more visits.
-    pub fn all_visit(all: &[Self], visits: u64) -> anyhow::Result<()> {
+    /// Waits until every user of these groups has saved so many more times.
+    pub fn all_save(all: &[&Self], saves: u64) -> anyhow::Result<()> {
         let told = || all.iter().flat_map(|workload| &workload.progress).map(|user| user.lock().saves);
-        let wanted: Vec<u64> = told().map(|told| told + visits).collect();
+        let wanted: Vec<u64> = told().map(|told| told + saves).collect();
         let has_stopped = || all.iter().any(|workload| workload.signals.stop.load(Ordering::Relaxed));
         let reached = || told().zip(&wanted).all(|(told, wanted)| told >= *wanted);
         wait_until("all users to be answered", PROGRESS_TIMEOUT, || has_stopped() || reached())?;
-        let errors = || all.iter().flat_map(Self::errors).collect::<BTreeSet<String>>();
+        let errors = || all.iter().copied().flat_map(Self::errors).collect::<BTreeSet<String>>();
         ensure!(!has_stopped(), "a user stopped: {}", Vec::from_iter(errors()).join("\n"));
         Ok(())
     }
@@ -140,24 +131,9 @@ impl Workload {
         self.signals.waits.store(waits, Ordering::Relaxed);
     }
 
-    /// Whether users send nothing at all.
-    pub fn suspend(&self, is_suspended: bool) {
-        self.signals.is_suspended.store(is_suspended, Ordering::Relaxed);
-    }
-
     /// The errors of all requests that failed right after another one, and what ended the visits, each once.
     pub fn errors(&self) -> BTreeSet<String> {
         self.progress.iter().flat_map(|user| user.lock().errors.clone()).collect()
-    }
-
-    /// Why requests have failed since the last call.
-    pub fn take_failures(&self) -> BTreeSet<String> {
-        self.progress.iter().flat_map(|user| mem::take(&mut user.lock().failures)).collect()
-    }
-
-    /// The sessions that are in use.
-    pub fn sessions(&self) -> Vec<String> {
-        self.progress.iter().filter_map(|user| user.lock().session.clone()).collect()
     }
 
     /// What was seen since the last call.
@@ -175,21 +151,25 @@ impl Workload {
         self.progress.iter().flat_map(|user| mem::take(&mut user.lock().done)).collect()
     }
 
-    /// Ends all visits, then looks at every session once more at a node.
-    pub fn stop_at(self, node: &Node) -> anyhow::Result<Counts> {
-        let mut client = node.connect()?;
-        self.stop(|session| client.get(session))
+    /// Ends all visits, then reads every session once more in each region.
+    pub fn stop_in(mut self, regions: &[Region]) -> anyhow::Result<Counts> {
+        let audit = |mut user: User| {
+            regions.iter().try_for_each(|region| {
+                let mut client = region.first().connect()?;
+                user.audit(|session| client.get(session))
+            })
+        };
+        let users = self.finish()?;
+        thread::scope(|scope| {
+            let audits = Vec::from_iter(users.into_iter().map(|user| scope.spawn(move || audit(user))));
+            audits.into_iter().try_for_each(|audit| audit.join().map_err(|_| anyhow!("an audit panicked"))?)
+        })?;
+        Ok(self.take_counts())
     }
 
     /// The same where `read` returns the value of a session.
     pub fn stop(mut self, mut read: impl FnMut(&str) -> anyhow::Result<Option<String>>) -> anyhow::Result<Counts> {
-        for mut user in self.finish()? {
-            for session in 0..user.sessions.len() {
-                let (id, sent_ms) = (&user.sessions[session].id, now_ms());
-                let outcome = user.found(id, read(id)?);
-                user.record(session, Event { operation: Operation::Read, outcome, sent_ms, ended_ms: now_ms() })?;
-            }
-        }
+        self.finish()?.iter_mut().try_for_each(|user| user.audit(&mut read))?;
         Ok(self.take_counts())
     }
 

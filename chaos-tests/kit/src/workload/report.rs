@@ -1,10 +1,6 @@
 //! What the users of a workload experienced.
 
-use anyhow::ensure;
-use std::{
-    fmt,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 /// An operation that was done.
 #[derive(Clone, Copy, Debug)]
@@ -53,42 +49,5 @@ impl Counts {
     /// How often what must never happen did.
     pub fn broken(&self) -> u64 {
         self.lost + self.revived + self.logged_out
-    }
-}
-
-/// What users saw in each step of a run.
-#[derive(Clone, Debug, Default)]
-pub struct Report {
-    /// What happened, and what they saw meanwhile.
-    pub rows: Vec<(String, Counts)>,
-    /// Whether something is done that has requests fail again and again.
-    pub expects_failures: bool,
-}
-
-impl Report {
-    /// Checks that no promise was broken.
-    ///
-    /// # Errors
-    /// One was.
-    pub fn check(&self) -> anyhow::Result<()> {
-        let holds = |counts: &Counts| counts.broken() == 0 && (self.expects_failures || counts.failures_in_a_row == 0);
-        ensure!(self.rows.iter().all(|(_, counts)| holds(counts)), "promises were broken\n{self}");
-        Ok(())
-    }
-}
-
-impl fmt::Display for Report {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "| step | visits | failed once | failed again | lost | revived | logged out | longest wait |")?;
-        writeln!(f, "| --- | --- | --- | --- | --- | --- | --- | --- |")?;
-        for (step, counts) in &self.rows {
-            let Counts { visits, failures, failures_in_a_row, lost, revived, logged_out, longest_ms } = counts;
-            let once = failures - failures_in_a_row;
-            writeln!(
-                f,
-                "| {step} | {visits} | {once} | {failures_in_a_row} | {lost} | {revived} | {logged_out} | {longest_ms} ms |"
-            )?;
-        }
-        Ok(())
     }
 }

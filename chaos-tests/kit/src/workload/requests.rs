@@ -35,7 +35,7 @@ impl LogoutWay {
 }
 
 /// The version in a value that the workload wrote.
-pub fn version_of(value: &str) -> Option<u64> {
+fn version_of(value: &str) -> Option<u64> {
     serde_json::from_str::<Value>(value).ok()?["views"].as_u64()
 }
 

@@ -92,9 +92,6 @@ pub(super) struct Progress {
     pub done: Vec<Done>,
     /// Errors that directly followed another one, or that ended the run.
     pub errors: BTreeSet<String>,
-    pub failures: BTreeSet<String>,
-    /// The session that was saved last, until it is logged out.
-    pub session: Option<String>,
 }
 
 /// A client that moves on to the next of its nodes after each failure.
@@ -105,9 +102,7 @@ pub struct User {
     pub number: usize,
     pub(super) options: Options,
     pub(super) progress: Arc<Mutex<Progress>>,
-    /// The nodes for logins, and those for later requests.
-    nodes: [Vec<Endpoint>; 2],
-    has_logged_in: bool,
+    nodes: Vec<Endpoint>,
     position: usize,
     client: Option<Client>,
     has_failed: bool,
@@ -119,27 +114,18 @@ pub struct User {
 impl User {
     /// A user of these nodes, without sessions.
     pub fn new<'a>(number: usize, nodes: impl IntoIterator<Item = &'a Node>, options: Options) -> Self {
-        let nodes = endpoints(nodes);
         Self {
             sessions: Vec::new(),
             number,
             options,
             progress: Arc::default(),
-            nodes: [nodes.clone(), nodes],
-            has_logged_in: false,
+            nodes: nodes.into_iter().map(|node| Endpoint { resp: node.resp, http: node.http }).collect(),
             position: number,
             client: None,
             has_failed: false,
             leaderless_since: None,
             waits_since: None,
         }
-    }
-
-    /// Has it create its sessions through other nodes, such as those of another region.
-    #[must_use]
-    pub fn logging_in_at(mut self, nodes: &[Node]) -> Self {
-        self.nodes[0] = endpoints(nodes);
-        self
     }
 
     /// Adds a session, which its first save creates. Returns its position.
@@ -150,12 +136,11 @@ impl User {
 
     /// Sends the next request to a random node, over a new connection.
     pub fn roam(&mut self) {
-        (self.client, self.position) = (None, rand::random_range(0..self.nodes[1].len()));
+        (self.client, self.position) = (None, rand::random_range(0..self.nodes.len()));
     }
 
     pub(super) fn node(&self) -> Endpoint {
-        let nodes = &self.nodes[usize::from(self.has_logged_in)];
-        nodes[self.position % nodes.len()]
+        self.nodes[self.position % self.nodes.len()]
     }
 
     /// Saves the next version of a session, once.
@@ -165,7 +150,6 @@ impl User {
 
     /// Sends one request, once.
     pub fn send(&mut self, session: usize, operation: Operation) -> Step {
-        self.has_logged_in = self.sessions[session].version() > 0;
         let address = self.node().resp;
         let kept = self.client.take().filter(|client| client.address == address);
         let client = kept.or_else(|| Client::connect(address, self.options.timeout).ok());
@@ -179,25 +163,33 @@ impl User {
             (_, Outcome::Refused(error) | Outcome::Unknown(error)) => {
                 return Err(Failure::Transient(error, sent.elapsed()));
             }
-            (Operation::Save(_) | Operation::Update(_), Outcome::Done) => self.count_save(session, sent),
-            (Operation::Delete, _) => self.progress.lock().session = None,
+            (Operation::Save(_) | Operation::Update(_), Outcome::Done) => self.count_save(sent),
             _ => {}
         }
         self.client = Some(client);
         Ok(())
     }
 
-    fn count_save(&mut self, session: usize, sent: Instant) {
+    fn count_save(&mut self, sent: Instant) {
         let due = self.waits_since.take().unwrap_or(sent);
         let (took, mut progress) = (due.elapsed(), self.progress.lock());
-        progress.session = Some(self.sessions[session].id.clone());
         progress.saves += 1;
         progress.done.push(Done { due, took });
         progress.counts.visits += 1;
         progress.counts.longest_ms = progress.counts.longest_ms.max(took.as_millis() as u64);
     }
 
-    pub(super) fn record(&mut self, session: usize, event: Event) -> anyhow::Result<()> {
+    /// Has the checker judge the value that `read` returns for each session.
+    pub(super) fn audit(&mut self, mut read: impl FnMut(&str) -> anyhow::Result<Option<String>>) -> anyhow::Result<()> {
+        for session in 0..self.sessions.len() {
+            let (id, sent_ms) = (&self.sessions[session].id, now_ms());
+            let outcome = self.found(id, read(id)?);
+            self.record(session, Event { operation: Operation::Read, outcome, sent_ms, ended_ms: now_ms() })?;
+        }
+        Ok(())
+    }
+
+    fn record(&mut self, session: usize, event: Event) -> anyhow::Result<()> {
         let Err(violation) = self.sessions[session].record(event) else { return Ok(()) };
         let (error, mut progress) = (format!("{violation:?}; {}", self.sessions[session]), self.progress.lock());
         match violation {
@@ -234,7 +226,6 @@ impl User {
             mem::replace(&mut self.has_failed, true)
         };
         let mut progress = self.progress.lock();
-        progress.failures.insert(error.clone());
         progress.counts.failures += 1;
         if is_in_a_row {
             progress.counts.failures_in_a_row += 1;
@@ -254,8 +245,4 @@ impl User {
         }
         Ok(())
     }
-}
-
-fn endpoints<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> Vec<Endpoint> {
-    nodes.into_iter().map(|node| Endpoint { resp: node.resp, http: node.http }).collect()
 }

@@ -5,11 +5,12 @@ mod postgres;
 mod redis;
 
 use super::{OldStore, SESSION, StoreKind, missing, operator::Operator};
+use crate::scenario::{Figure, Scenario, Step};
 use anyhow::{Context, bail, ensure};
 use sojourn_test_kit::{
     PATIENCE,
     client::resp::{Client, Reply, said},
-    cluster::{Region, Spec, sojourn_binary},
+    cluster::{Region, sojourn_binary},
     wait_until,
 };
 use std::{process::Command, time::Instant};
@@ -33,21 +34,22 @@ const MISHAPS: [(&str, StoreKind, Mishap); 11] = [
     ("an instance that was forgotten", StoreKind::Redis, redis::forgotten_instance),
 ];
 
-/// Plays those whose names contain a text, one after the other in one region.
+/// Has those whose names contain a text as its steps.
 ///
 /// # Errors
-/// One did not end as it should.
-pub fn play(named: &str, crowd: usize, tell: &mut dyn FnMut(&str)) -> anyhow::Result<()> {
-    let chosen: Vec<_> = MISHAPS.into_iter().filter(|(name, ..)| name.contains(named)).collect();
-    ensure!(!chosen.is_empty(), "there are these mishaps: {:?}", MISHAPS.map(|(name, ..)| name));
-    let region = Region::start(&Spec::default())?;
-    for (name, kind, mishap) in chosen {
-        let (began, store, app) = (Instant::now(), OldStore::start(kind)?, region.nodes()[0].connect()?);
-        let mut stage = Stage { region: &region, store, app, crowd, tell };
-        mishap(&mut stage).and_then(|()| stage.clear()).with_context(|| format!("{name}\n{}", region.tails()))?;
-        tell(&format!("{name}: as it should be, in {} s", began.elapsed().as_secs()));
-    }
-    Ok(())
+/// None does.
+pub fn scenario(named: &str, crowd: usize) -> anyhow::Result<Scenario> {
+    let step = |(name, kind, mishap): (&str, StoreKind, Mishap)| {
+        Step::measure(name, move |outer| {
+            let (began, region) = (Instant::now(), &*outer.region());
+            let mut stage = Stage { region, store: OldStore::start(kind)?, app: region.first().connect()?, crowd };
+            mishap(&mut stage).and_then(|()| stage.clear())?;
+            Ok(vec![Figure::new("passed in", began.elapsed().as_secs_f64(), "s")])
+        })
+    };
+    let steps = Vec::from_iter(MISHAPS.into_iter().filter(|(name, ..)| name.contains(named)).map(step));
+    ensure!(!steps.is_empty(), "there are these mishaps: {:?}", MISHAPS.map(|(name, ..)| name));
+    Ok(Scenario { name: "mishaps".to_owned(), steps, ..Scenario::default() })
 }
 
 /// A region, an old store, and an application that uses Sojourn.
@@ -56,7 +58,6 @@ struct Stage<'a> {
     store: OldStore,
     app: Client,
     crowd: usize,
-    tell: &'a mut dyn FnMut(&str),
 }
 
 impl Stage<'_> {

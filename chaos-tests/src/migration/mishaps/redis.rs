@@ -1,7 +1,7 @@
 //! Mishaps with a Redis.
 
 use super::{SESSION, Stage};
-use crate::migration::LIFETIME;
+use crate::{figures::tell, migration::LIFETIME};
 use anyhow::{Context, ensure};
 use sojourn_test_kit::client::resp::Reply;
 use std::time::Instant;
@@ -168,7 +168,7 @@ pub fn forgotten_instance(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     let began = Instant::now();
     stage.status_until(|status| status.contains("migrate advance"))?;
     let rate = |began: Instant| (crowd as f64 / began.elapsed().as_secs_f64()).round();
-    (stage.tell)(&format!("{crowd} sessions of 1 000 bytes were copied, {} a second", rate(began)));
+    tell(&format!("{crowd} sessions of 1 000 bytes were copied, {} a second", rate(began)));
 
     // One save, one login, one logout.
     for command in ["SET sess:crowd-7 {} EX 7200", "SET sess:direct {} EX 7200", "DEL sess:crowd-8"] {
@@ -177,7 +177,7 @@ pub fn forgotten_instance(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     stage.refuses("migrate advance default", &format!("3 of {crowd} compared sessions differed"))?;
     let began = Instant::now();
     stage.says("migrate advance default", "phase 4 of 5")?;
-    (stage.tell)(&format!("they were compared, {} a second", rate(began)));
+    tell(&format!("they were compared, {} a second", rate(began)));
     stage.go(4, 5)?;
     let found = [stage.app.get("sess:direct")?, stage.app.get("sess:crowd-8")?];
     ensure!(found == [Some("{}".to_owned()), None], "{found:?}");
