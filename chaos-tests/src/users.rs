@@ -11,9 +11,10 @@ use sojourn_test_kit::{
         admin::{ask, set_settings},
         resp::{Client, Reply},
     },
-    cluster::{Node, Region, Spec},
+    cluster::{Region, Spec},
+    in_parallel,
 };
-use std::{thread, time::Instant};
+use std::time::Instant;
 
 const SESSIONS_PER_USER: usize = 5;
 const LISTINGS: usize = 1_000;
@@ -46,7 +47,7 @@ pub fn run(&UsersArgs { sessions, saves, nodes }: &UsersArgs) -> anyhow::Result<
     let saving = (saves > 0).then(|| Step::measure("saves", move |stage| measure_saves(stage.region(), saves)));
     let listing = (users > 0).then(|| Step::measure("listing", move |stage| measure_listings(stage.region(), users)));
     let (name, steps) = ("users".to_owned(), saving.into_iter().chain(listing).collect());
-    scenario::run(vec![Scenario { name, cluster: Spec::new("na", nodes), setup, steps, ..Scenario::default() }], None)
+    scenario::run(vec![Scenario { name, cluster: Spec::new("na", nodes), setup, steps, ..Scenario::default() }])
 }
 
 fn measure_saves(region: &Region, saves: usize) -> Figures {
@@ -77,7 +78,8 @@ fn measure_saves(region: &Region, saves: usize) -> Figures {
 fn save_cost_us(region: &Region, database: u32, format: Format, saves: usize) -> anyhow::Result<f64> {
     let cpu = || region.nodes().iter().map(|node| node.usage().cpu.as_secs_f64()).sum::<f64>();
     let (before, each) = (cpu(), saves.div_ceil(WRITERS));
-    in_parallel(region.first(), |writer, client| {
+    in_parallel(0..WRITERS, |writer| {
+        let client = &mut region.first().connect()?;
         ensure!(client.say(&format!("SELECT {database}"))? == Reply::Okay, "no database {database}");
         (0..each).try_for_each(|number| {
             let user = format!("{writer}-{}", number % 100);
@@ -88,7 +90,8 @@ fn save_cost_us(region: &Region, database: u32, format: Format, saves: usize) ->
 }
 
 fn measure_listings(region: &Region, users: usize) -> Figures {
-    in_parallel(region.first(), |writer, client| {
+    in_parallel(0..WRITERS, |writer| {
+        let client = &mut region.first().connect()?;
         for sessions in Vec::from_iter((writer..users * SESSIONS_PER_USER).step_by(WRITERS)).chunks(100) {
             let pair = |number: &usize| [format!("sess:{number:032}"), format!(r#"{{"user":{}}}"#, number % users)];
             let words = Vec::from_iter(["MSET".to_owned()].into_iter().chain(sessions.iter().flat_map(pair)));
@@ -119,15 +122,6 @@ fn write(client: &mut Client, command: &[&[u8]]) -> anyhow::Result<()> {
     let reply = client.until_answered(command)?;
     ensure!(reply == Reply::Okay, "a save failed: {reply:?}");
     Ok(())
-}
-
-fn in_parallel(node: &Node, work: impl Fn(usize, &mut Client) -> anyhow::Result<()> + Sync) -> anyhow::Result<()> {
-    let (work, clients) = (&work, (0..WRITERS).map(|_| node.connect()).collect::<anyhow::Result<Vec<_>>>()?);
-    thread::scope(|scope| {
-        let writers =
-            clients.into_iter().enumerate().map(|(writer, mut client)| scope.spawn(move || work(writer, &mut client)));
-        Vec::from_iter(writers).into_iter().try_for_each(|writer| writer.join().ok().context("a writer panicked")?)
-    })
 }
 
 #[derive(Clone, Copy, Debug)]

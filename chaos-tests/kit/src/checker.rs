@@ -40,7 +40,7 @@ pub fn check(history: &History, event: &Event) -> Result<(), Violation> {
 }
 
 /// The acknowledged writes that a read of version `found` does not reflect, newest first. `None` if nobody wrote that version.
-fn missing_writes(history: &History, found: Option<u64>) -> Option<Vec<&Event>> {
+pub fn missing_writes(history: &History, found: Option<u64>) -> Option<Vec<&Event>> {
     acknowledged_since(history, |version| version == found)
 }
 

@@ -70,6 +70,11 @@ impl Event {
         !matches!(self.operation, Operation::Read | Operation::Touch)
             && !matches!(self.outcome, Outcome::Missing | Outcome::Refused(_))
     }
+
+    /// When it was acknowledged, if it was.
+    pub fn acknowledged_ms(&self) -> Option<u64> {
+        (self.outcome == Outcome::Done).then_some(self.ended_ms)
+    }
 }
 
 /// The events of one session, in order.

@@ -12,6 +12,7 @@ pub mod client;
 pub mod cluster;
 pub mod history;
 mod http;
+mod parallel;
 mod ports;
 mod programs;
 pub mod released;
@@ -24,6 +25,7 @@ pub mod workload;
 
 pub use child::{Child, Launch};
 pub use http::{Request, Response, http_get};
+pub use parallel::in_parallel;
 pub use ports::{free_addresses, free_ports};
 pub use programs::{Attended, Said, cargo, required, run, said, tool, workspace};
 pub use skipped::skip;

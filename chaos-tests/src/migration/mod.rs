@@ -65,7 +65,7 @@ pub fn run(args: &MigrateArgs) -> anyhow::Result<()> {
         None if args.quick => vec![in_one_region(args, &THERE_AND_BACK)?],
         None => vec![in_one_region(args, &every_way())?, mishaps::scenario("", mishaps::CROWD)?],
     };
-    scenario::run(scenarios, None)
+    scenario::run(scenarios)
 }
 
 const THERE_AND_BACK: [(u8, Victim); 7] = {

@@ -64,7 +64,7 @@ pub fn run(args: &OverloadArgs) -> anyhow::Result<()> {
             measure(&args, &[redis.address], None)
         }));
     }
-    scenario::run(scenarios, None)
+    scenario::run(scenarios)
 }
 
 fn measure(args: &OverloadArgs, nodes: &[SocketAddr], cluster: Option<&Cluster>) -> Figures {

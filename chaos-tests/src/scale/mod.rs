@@ -94,7 +94,7 @@ pub fn run(args: &ScaleArgs) -> anyhow::Result<()> {
         steps,
         ..Scenario::default()
     };
-    scenario::run(vec![scenario], None)
+    scenario::run(vec![scenario])
 }
 
 impl ScaleArgs {

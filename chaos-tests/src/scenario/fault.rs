@@ -4,13 +4,10 @@ use super::Step;
 use anyhow::ensure;
 use sojourn_admin::api::{FailBack, RegionStatus};
 use sojourn_test_kit::{client::admin, cluster::Cluster, until_done};
-use std::{thread::sleep, time::Duration};
+use std::time::Duration;
 
 /// How long a failover or a failback may take.
 const PHASE_TIMEOUT: Duration = Duration::from_secs(300);
-
-/// How long a partitioned region goes on before it is killed.
-const PARTITIONED: Duration = Duration::from_secs(1);
 
 /// What happens to a region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,8 +16,6 @@ pub enum Fault {
     KillLeader,
     /// All nodes do.
     Kill,
-    /// The same after a short partition, so that the region has writes that no other has.
-    PartitionAndKill,
     /// All nodes get SIGSTOP.
     Freeze,
 }
@@ -31,29 +26,18 @@ impl Fault {
         match self {
             Self::KillLeader => "a shard's leader is killed",
             Self::Kill => "a region is killed",
-            Self::PartitionAndKill => "a region is partitioned and killed",
             Self::Freeze => "a region is frozen",
         }
     }
 
     /// Brings it about. It lasts until [`recover`].
     pub fn inject(self, cluster: &mut Cluster, region: usize) -> anyhow::Result<()> {
-        let mut others = (0..cluster.regions().len()).filter(|other| *other != region);
         let victim = &mut cluster.regions_mut()[region];
         let mut nodes = 0..victim.nodes().len();
         match self {
             Self::KillLeader => victim.kill(victim.lead("sess:any")?.node),
             Self::Kill => nodes.try_for_each(|node| victim.kill(node)),
             Self::Freeze => nodes.try_for_each(|node| victim.hold(node)),
-            Self::PartitionAndKill => {
-                others.clone().try_for_each(|other| cluster.cut(region, other, false))?;
-                sleep(PARTITIONED);
-                Self::Kill.inject(cluster, region)?;
-                // The proxies would deliver what they hold once they are healed. A network drops it.
-                others.try_for_each(|other| cluster.break_connections(region, other))?;
-                cluster.heal();
-                Ok(())
-            }
         }
     }
 
@@ -64,20 +48,26 @@ impl Fault {
             if self == Self::KillLeader {
                 return Ok(());
             }
-            wait_for(&stage.cluster, region, "the failover", |status| status.phase == "open")
+            wait_for_region(&stage.cluster, region, "the failover", |status| status.phase == "open").map(drop)
         })
     }
 }
 
-/// Brings all nodes back, and fails regions back as soon as they have reconciled their writes.
-pub fn recover(cluster: &mut Cluster) -> anyhow::Result<()> {
+/// Brings all nodes back, and waits until they are ready.
+pub fn restart(cluster: &mut Cluster) -> anyhow::Result<()> {
     for region in cluster.regions_mut() {
         for node in 0..region.nodes().len() {
             if region.is_running(node) { region.release(node) } else { region.start_node(node) }?;
         }
     }
+    cluster.regions_mut().iter_mut().try_for_each(|region| region.wait_ready())
+}
+
+/// The same, and fails regions back as soon as they have reconciled their writes.
+pub fn recover(cluster: &mut Cluster) -> anyhow::Result<()> {
+    restart(cluster)?;
     for region in (0..cluster.regions().len()).filter(|_| cluster.regions().len() > 1) {
-        wait_for(cluster, region, "the failback", |status| {
+        wait_for_region(cluster, region, "the failback", |status| {
             if status.phase == "returning" && !status.diverged {
                 let body = FailBack { region: status.region.clone(), force: false };
                 // A refused request is repeated with the next look.
@@ -86,15 +76,20 @@ pub fn recover(cluster: &mut Cluster) -> anyhow::Result<()> {
             status.phase == "serving" && status.leased
         })?;
     }
-    cluster.regions_mut().iter_mut().try_for_each(|region| region.wait_ready())
+    Ok(())
 }
 
 /// Polls a region's status in the next region.
-fn wait_for(cluster: &Cluster, region: usize, what: &str, holds: impl Fn(&RegionStatus) -> bool) -> anyhow::Result<()> {
+pub fn wait_for_region(
+    cluster: &Cluster,
+    region: usize,
+    what: &str,
+    holds: impl Fn(&RegionStatus) -> bool,
+) -> anyhow::Result<RegionStatus> {
     let regions = cluster.regions();
     until_done(what, PHASE_TIMEOUT, || {
         let status = admin::region(regions[(region + 1) % regions.len()].first().http, regions[region].name())?;
         ensure!(holds(&status), "the region was last seen as {status:?}");
-        Ok(())
+        Ok(status)
     })
 }

@@ -7,13 +7,12 @@ mod fault;
 mod report;
 mod users;
 
-pub use fault::{Fault, recover};
-pub use report::Figure;
+pub use fault::{Fault, recover, restart, wait_for_region};
+pub use report::{Figure, Report};
 pub use users::{Behaviour, Checks, Users};
 
 use crate::figures::{save, tell};
 use anyhow::Context;
-use report::Report;
 use sojourn_test_kit::{
     cluster::{Cluster, Region, Spec},
     workload::{Counts, Workload},
@@ -120,11 +119,16 @@ impl Stage {
     }
 }
 
-/// Runs scenarios until one cannot be completed. Prints the report, and saves it as `json`.
+/// Runs scenarios until one cannot be completed, and prints the report.
 ///
 /// # Errors
 /// A scenario cannot be completed, or fails a check.
-pub fn run(scenarios: Vec<Scenario>, json: Option<&Path>) -> anyhow::Result<()> {
+pub fn run(scenarios: Vec<Scenario>) -> anyhow::Result<()> {
+    measure(scenarios, None)?.check()
+}
+
+/// The same, but leaves the checks to the caller, and saves the report as `json`.
+pub fn measure(scenarios: Vec<Scenario>, json: Option<&Path>) -> anyhow::Result<Report> {
     let mut report = Report::default();
     let played = scenarios.into_iter().try_for_each(|scenario| {
         let name = scenario.name.clone();
@@ -134,7 +138,7 @@ pub fn run(scenarios: Vec<Scenario>, json: Option<&Path>) -> anyhow::Result<()> 
     });
     write!(stdout(), "{report}")?;
     save(json, &serde_json::to_string_pretty(&report)?)?;
-    played.and_then(|()| report.check())
+    played.map(|()| report)
 }
 
 fn play(scenario: Scenario, stage: &mut Stage, report: &mut Report) -> anyhow::Result<()> {

@@ -79,18 +79,19 @@ impl Figure {
 }
 
 impl Report {
-    pub fn begin(&mut self, scenario: &str, cluster: &Spec) {
+    pub(super) fn begin(&mut self, scenario: &str, cluster: &Spec) {
         scenario.clone_into(&mut self.scenario);
         self.delay_ms = cluster.delays.first().map_or(self.delay_ms, |(.., delay)| delay.as_secs_f64() * 1e3);
     }
 
-    pub fn add(&mut self, step: &str, figures: Vec<Figure>) {
+    pub(super) fn add(&mut self, step: &str, figures: Vec<Figure>) {
         for figure in figures {
             let figure = if figure.step.is_empty() { figure.in_line(step) } else { figure };
             self.rows.push(Figure { scenario: self.scenario.clone(), ..figure });
         }
     }
 
+    /// Fails with the checks that do not hold.
     pub fn check(&self) -> anyhow::Result<()> {
         let failed = self.rows.iter().filter(|figure| figure.is_check && figure.holds != Some(true));
         let describe = |it: &Figure| format!("{}, {}: {} {}", it.scenario, it.step, it.show(it.value), it.what);

@@ -45,8 +45,6 @@ pub enum Behaviour {
     Visit,
     /// Logs in, saves and logs out, and reads an earlier session, each through any region.
     Roam,
-    /// The same, but every other session stays, with a last save that nothing overwrites.
-    RoamAndStay,
     /// Logs out while saves and touches of the session arrive through other nodes, and then sends more of them.
     Race,
 }
@@ -81,8 +79,7 @@ impl Users {
             Workload::run(numbers.map(|number| User::new(number, nodes.clone(), self.options)), move |user| {
                 match behaviour {
                     Behaviour::Visit => visit(user),
-                    Behaviour::Roam => roam(user, false),
-                    Behaviour::RoamAndStay => roam(user, user.sessions.len() % 2 == 1),
+                    Behaviour::Roam => roam(user),
                     Behaviour::Race => race(user, &addresses),
                 }
             })
@@ -91,9 +88,9 @@ impl Users {
     }
 }
 
-fn roam(user: &mut User, stays: bool) -> Step {
+fn roam(user: &mut User) -> Step {
     let session = user.add_session(format!("sess:{}-{}", user.number, user.sessions.len()));
-    for operation in [Save(1), Update(2), if stays { Touch } else { Delete }] {
+    for operation in [Save(1), Update(2), Delete] {
         user.roam();
         user.complete(session, operation).map_err(Failure::Fatal)?;
         sleep(PAUSE.mul_f64(rand::random_range(0.0..2.0)));
@@ -115,8 +112,9 @@ fn race(user: &mut User, nodes: &[SocketAddr]) -> Step {
         }
         anyhow::Ok(())
     };
+    let save = format!("SET {key} {} XX EX 3600", user.value(&key, 1));
     let ended = scope(|scope| {
-        scope.spawn(|| rival(format!("SET {key} raced XX EX 3600")));
+        scope.spawn(|| rival(save));
         scope.spawn(|| rival(format!("EXPIRE {key} 3000")));
         sleep(RACED_AGE_MAX.mul_f64(rand::random()));
         user.roam();

@@ -56,7 +56,7 @@ pub fn run(args: &SitesArgs) -> anyhow::Result<()> {
         let (cluster, args) = (Spec::new("na", args.nodes).in_three_regions(DELAY), args.clone());
         Scenario::measuring(setup, cluster, move |stage| measure(&args, setup, &mut stage.cluster))
     };
-    scenario::run(setups.map(scenario).collect(), None)
+    scenario::run(setups.map(scenario).collect())
 }
 
 fn measure(args: &SitesArgs, setup: Setup, world: &mut Cluster) -> Figures {

@@ -1,12 +1,11 @@
 //! A user with a browser, who checks every answer.
 
 use super::Site;
-use anyhow::{anyhow, ensure};
+use anyhow::ensure;
 use serde_json::{Value, json};
-use sojourn_test_kit::Request;
+use sojourn_test_kit::{Request, in_parallel};
 use std::{
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
-    thread::scope,
     time::Duration,
 };
 
@@ -78,9 +77,6 @@ pub fn with_users<T: Send>(
     act: impl Fn(usize, User) -> anyhow::Result<T> + Sync,
 ) -> anyhow::Result<Vec<T>> {
     static NEXT: AtomicUsize = AtomicUsize::new(0);
-    scope(|scope| {
-        let (act, new) = (&act, || User { number: NEXT.fetch_add(1, Relaxed), cookie: None, is_logged_in: false });
-        let users = (0..count).map(|position| scope.spawn(move || act(position, new())));
-        Vec::from_iter(users).into_iter().map(|user| user.join().map_err(|_| anyhow!("a user panicked"))?).collect()
-    })
+    let new = || User { number: NEXT.fetch_add(1, Relaxed), cookie: None, is_logged_in: false };
+    in_parallel(0..count, |position| act(position, new()))
 }

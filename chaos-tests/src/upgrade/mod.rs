@@ -66,7 +66,7 @@ pub fn run(args: &UpgradeArgs) -> anyhow::Result<()> {
     }
     let options = Options { logouts: LogoutWay::PLAIN, wording: Wording::Legacy, ..Options::default() };
     let users = Some(Users::visitors(args.visitors, options));
-    scenario::run(vec![Scenario { name: "upgrade".to_owned(), cluster, users, steps, ..Scenario::default() }], None)
+    scenario::run(vec![Scenario { name: "upgrade".to_owned(), cluster, users, steps, ..Scenario::default() }])
 }
 
 /// Revocations work before and after it, and then the old build has to refuse the data.

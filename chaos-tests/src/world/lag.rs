@@ -9,13 +9,14 @@ use crate::{
     figures::at,
     scenario::{Figure, Figures},
 };
-use anyhow::{Context, anyhow, ensure};
+use anyhow::{Context, ensure};
 use sojourn_test_kit::{
     client::resp::Reply,
     cluster::{Cluster, Node},
+    in_parallel,
 };
 use std::{
-    thread::{scope, sleep},
+    thread::sleep,
     time::{Duration, Instant},
 };
 
@@ -62,14 +63,11 @@ fn probe_all(plan: &Plan, world: &Cluster, until: Instant) -> anyhow::Result<Vec
     let regions = world.regions();
     let pairs = (0..regions.len()).flat_map(|from| (0..regions.len()).map(move |to| (from, to)));
     let probes = pairs.filter(|(from, to)| from != to).flat_map(|pair| (0..PROBES_PER_PAIR).map(move |n| (pair, n)));
-    scope(|scope| {
-        let probes = Vec::from_iter(probes.map(|((from, to), number)| {
-            let [writer, reader] = [from, to].map(|region| &regions[region].nodes()[number]);
-            scope.spawn(move || probe(writer, reader, &format!("probe:{from}:{to}:{number}"), plan.delay, until))
-        }));
-        let lags_ms = probes.into_iter().map(|probe| probe.join().map_err(|_| anyhow!("a probe panicked"))?);
-        Ok(lags_ms.collect::<anyhow::Result<Vec<_>>>()?.concat())
-    })
+    let lags_ms = in_parallel(probes, |((from, to), number)| {
+        let [writer, reader] = [from, to].map(|region| &regions[region].nodes()[number]);
+        probe(writer, reader, &format!("probe:{from}:{to}:{number}"), plan.delay, until)
+    })?;
+    Ok(lags_ms.concat())
 }
 
 /// Lags in ms of one session's writes.

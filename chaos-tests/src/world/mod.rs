@@ -1,9 +1,11 @@
 //! `chaos-tests world`: scenarios of three regions on this machine. They share its clock, so their times can be compared.
 
 mod bytes;
+mod failover;
 mod join;
 mod lag;
 mod loads;
+mod logouts;
 mod losses;
 mod near;
 mod plan;
@@ -12,10 +14,11 @@ mod revoke;
 mod writes;
 
 use crate::{
-    figures::ensure_optimised_server,
+    figures::{ensure_optimised_server, tell},
     scenario::{self, Figures, Scenario},
 };
 use clap::{Parser, ValueEnum};
+use losses::Ack;
 use plan::Plan;
 use sojourn_test_kit::cluster::Cluster;
 use std::path::PathBuf;
@@ -62,17 +65,20 @@ enum Row {
     Resurrect,
     /// What writes notice of a node that joins their region.
     Join,
-    /// How soon a lost region's users are served elsewhere: the drill `region-killed`.
+    /// How soon a lost region's sessions are writable elsewhere.
     Lost,
     /// Regions are killed and return, with `ack = geo`.
     Geo,
-    /// The same with `ack = local`: the drills `cut-16s` and `region-killed` in turn.
+    /// The same with `ack = local`: whether the reported data-loss window and the reconciliation match what is missing.
     Cut,
     /// Regions are frozen past their lease and go on, while users log in and out.
     Frozen,
 }
 
-/// Runs the scenarios that the arguments name. Fails as [`scenario::run`] does.
+/// Runs the scenarios that the arguments name.
+///
+/// # Errors
+/// One cannot be completed. A failed check is only reported: this command measures, and its callers read `holds` in the JSON.
 pub fn run(args: &WorldArgs) -> anyhow::Result<()> {
     let mut plan = match (args.quick, args.smoke) {
         (_, true) => Plan::smoke(args.place.clone()),
@@ -85,7 +91,9 @@ pub fn run(args: &WorldArgs) -> anyhow::Result<()> {
         ensure_optimised_server()?;
     }
     let rows = if args.only.is_empty() { Row::value_variants() } else { &args.only };
-    scenario::run(rows.iter().map(|row| row.scenario(plan.clone())).collect(), args.json.as_deref())
+    let report = scenario::measure(rows.iter().map(|row| row.scenario(plan.clone())).collect(), args.json.as_deref())?;
+    report.check().unwrap_or_else(|failed| tell(&failed.to_string()));
+    Ok(())
 }
 
 impl Row {
@@ -100,11 +108,11 @@ impl Row {
             Self::Bytes => measuring(plan, |plan, cluster| bytes::run(plan, cluster)),
             Self::Revoke => measuring(plan, |plan, cluster| revoke::run(plan, cluster)),
             Self::Join => measuring(plan, join::run),
-            Self::Resurrect => losses::races(&plan),
-            Self::Geo => losses::kills(&plan),
-            Self::Frozen => losses::freezes(&plan),
-            Self::Lost => losses::drills(&plan, &["region-killed"], plan.losses),
-            Self::Cut => losses::drills(&plan, &["cut-16s", "region-killed"], plan.region_losses),
+            Self::Lost => measuring(plan, failover::run),
+            Self::Geo => losses::scenario(&plan, Ack::Geo),
+            Self::Cut => losses::scenario(&plan, Ack::Local),
+            Self::Resurrect => logouts::races(&plan),
+            Self::Frozen => logouts::freezes(&plan),
         };
         Scenario { name: format!("{self:?}").to_lowercase(), ..scenario }
     }

@@ -24,6 +24,8 @@ pub struct Plan {
     pub losses: usize,
     /// The same in `geo` and `cut`.
     pub region_losses: usize,
+    /// Whether an operator forces their failovers, so that nobody waits for leases.
+    pub forces_failovers: bool,
     /// Users that are logged out.
     pub revocations: usize,
     /// Sessions that are destroyed in races.
@@ -45,6 +47,7 @@ impl Plan {
             counted_writes: 20_000,
             losses: 3,
             region_losses: 20,
+            forces_failovers: false,
             revocations: 500,
             destroys: 10_000,
             place,
@@ -78,6 +81,7 @@ impl Plan {
             counted_writes: 100,
             losses: 1,
             region_losses: 1,
+            forces_failovers: true,
             revocations: 5,
             destroys: 24,
             ..Self::full(place)

@@ -11,9 +11,12 @@ use crate::{
     load::{Stop, Target},
     scenario::{Fault, Figure, Figures},
 };
-use anyhow::{Context, anyhow};
-use sojourn_test_kit::cluster::{Cluster, Region, Spec};
-use std::{slice, thread};
+use anyhow::Context;
+use sojourn_test_kit::{
+    cluster::{Cluster, Region, Spec},
+    in_parallel,
+};
+use std::slice;
 
 /// Connections of each region while its saturation is looked for.
 const SATURATING_CONNECTIONS: usize = 32;
@@ -49,16 +52,10 @@ pub(super) fn run(plan: &Plan, world: &mut Cluster) -> Figures {
 /// Writes a second that all regions together can do.
 fn saturation(plan: &Plan, regions: &[Region]) -> anyhow::Result<f64> {
     let stop = Stop::After { warm_up: plan.warm_up, measured: plan.measured / 2 };
-    let rates = thread::scope(|scope| {
-        let loads = regions.iter().enumerate().map(|(number, region)| {
-            let (target, load) = (Target::of(region), updates(plan, number, SATURATING_CONNECTIONS));
-            scope.spawn(move || load.run(&target, stop, || {}).map(|measured| measured.rate()))
-        });
-        // All of them are begun before the first is waited for.
-        let loads: Vec<_> = loads.collect();
-        loads.into_iter().map(|load| load.join().map_err(|_| anyhow!("a load panicked"))?).collect::<Vec<_>>()
-    });
-    rates.into_iter().sum()
+    let rates = in_parallel(regions.iter().enumerate(), |(number, region)| {
+        Ok(updates(plan, number, SATURATING_CONNECTIONS).run(&Target::of(region), stop, || {})?.rate())
+    })?;
+    Ok(rates.iter().sum())
 }
 
 /// The 99th percentile of writes in all regions, each with an equal part of the load.

@@ -9,8 +9,9 @@ use sojourn_test_kit::{
     Launch,
     client::admin,
     cluster::{Node, Region, Spec},
+    in_parallel,
 };
-use std::{fs, thread};
+use std::fs;
 
 /// How many requests change the session at the same time, each a field of its own.
 const CROSSING: usize = 40;
@@ -84,11 +85,7 @@ impl<'a> Visitor<'a> {
     }
 
     fn at_once(&self, requests: Vec<(&str, String)>) -> anyhow::Result<()> {
-        thread::scope(|scope| {
-            let begun: Vec<_> =
-                requests.iter().map(|(path, json)| scope.spawn(move || self.post(path, json))).collect();
-            begun.into_iter().try_for_each(|request| request.join().expect("no panic"))
-        })
+        in_parallel(requests, |(path, json)| self.post(path, &json)).map(drop)
     }
 
     /// Changes many fields at the same time, and returns how many of the changes are there afterwards.

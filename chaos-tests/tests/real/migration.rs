@@ -28,5 +28,5 @@ fn mishaps_log_nobody_out() -> anyhow::Result<()> {
     if ["redis-server", "pgbouncer"].into_iter().any(|program| required(program).is_none()) {
         return Ok(());
     }
-    scenario::run(vec![mishaps::scenario("", 3_000)?], None)
+    scenario::run(vec![mishaps::scenario("", 3_000)?])
 }

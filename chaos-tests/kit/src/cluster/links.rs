@@ -86,11 +86,6 @@ impl Cluster {
         Ok(())
     }
 
-    /// Sets the one-way delay of all links.
-    pub fn set_delay(&self, delay: std::time::Duration) {
-        self.wan().pairs().into_iter().for_each(|pair| self.wan().change(pair, |link| link.delay = delay));
-    }
-
     /// Undoes all cuts.
     pub fn heal(&self) {
         self.wan().pairs().into_iter().for_each(|pair| self.wan().change(pair, |link| link.cut = false));

@@ -78,22 +78,9 @@ impl Node {
         self.launch.directory.join(&self.name)
     }
 
-    /// The file that holds the offset of its clock.
-    pub(super) fn clock_file(&self) -> PathBuf {
-        self.data_dir().with_extension("clock")
-    }
-
     /// CPU time and memory of a running node.
     pub fn usage(&self) -> Usage {
         self.child().and_then(|child| Ok(child.usage()?)).expect("the node runs")
-    }
-
-    /// Sets its clock so many ms ahead, or behind. See [`super::Region::allow_wrong_clock`].
-    ///
-    /// # Errors
-    /// The disk is full.
-    pub fn set_clock(&self, ahead_ms: i64) -> anyhow::Result<()> {
-        Ok(fs::write(self.clock_file(), ahead_ms.to_string())?)
     }
 
     /// Whether it says that it can answer for every slot.

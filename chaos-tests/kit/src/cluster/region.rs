@@ -188,12 +188,6 @@ impl Region {
         self.nodes[position].launch.environment.extend([(environment_name(key), value.to_owned())]);
     }
 
-    /// Has a node heed [`Node::set_clock`] from its next start on.
-    pub fn allow_wrong_clock(&mut self, position: usize) {
-        let file = self.nodes[position].clock_file();
-        self.nodes[position].launch.arguments.extend(["--clock".into(), file.into()]);
-    }
-
     /// Whether a node that was started has not ended.
     pub fn is_running(&mut self, position: usize) -> bool {
         self.nodes[position].child.as_mut().is_some_and(Child::is_running)

@@ -7,13 +7,13 @@ mod requests;
 mod user;
 
 pub use report::{Counts, Done};
-pub use requests::LogoutWay;
+pub use requests::{LogoutWay, version_of};
 pub use user::{Failure, Options, Step, User};
 
 use crate::{
     cluster::{Node, Region},
     history::{History, Operation},
-    wait_until,
+    in_parallel, wait_until,
 };
 use anyhow::{anyhow, ensure};
 use parking_lot::Mutex;
@@ -159,11 +159,7 @@ impl Workload {
                 user.audit(|session| client.get(session))
             })
         };
-        let users = self.finish()?;
-        thread::scope(|scope| {
-            let audits = Vec::from_iter(users.into_iter().map(|user| scope.spawn(move || audit(user))));
-            audits.into_iter().try_for_each(|audit| audit.join().map_err(|_| anyhow!("an audit panicked"))?)
-        })?;
+        in_parallel(self.finish()?, audit)?;
         Ok(self.take_counts())
     }
 

@@ -35,13 +35,13 @@ impl LogoutWay {
 }
 
 /// The version in a value that the workload wrote.
-fn version_of(value: &str) -> Option<u64> {
+pub fn version_of(value: &str) -> Option<u64> {
     serde_json::from_str::<Value>(value).ok()?["views"].as_u64()
 }
 
 impl User {
     /// A session as express-session stores it.
-    fn value(&self, id: &str, version: u64) -> String {
+    pub fn value(&self, id: &str, version: u64) -> String {
         let mut value =
             format!(r#"{{"cookie":{{"originalMaxAge":3600000}},"user":"u-{}","views":{version}"#, self.number);
         if self.options.has_payloads {
@@ -132,7 +132,7 @@ impl User {
     }
 
     fn failure(&self, error: String, may_retry: fn(&str) -> bool, may_be_applied: bool) -> Outcome {
-        if may_retry(&error) || self.options.expected_errors.iter().any(|expected| error.contains(expected)) {
+        if may_retry(&error) {
             if may_be_applied { Outcome::Unknown(error) } else { Outcome::Refused(error) }
         } else {
             Outcome::Invalid(error)

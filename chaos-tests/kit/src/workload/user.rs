@@ -40,8 +40,6 @@ pub struct Options {
     pub lifetime: Duration,
     /// Whether values have incompressible payloads of two sizes, and are compared byte for byte.
     pub has_payloads: bool,
-    /// Parts of errors that the scenario's faults cause, and that are retried like transient ones.
-    pub expected_errors: &'static [&'static str],
     /// How the oldest of the nodes words its errors.
     pub wording: Wording,
     /// Whether a violation ends the run, or is only counted. An invalid reply always ends it.
@@ -56,7 +54,6 @@ impl Default for Options {
             timeout: ASK_TIMEOUT,
             lifetime: Duration::from_secs(3_600),
             has_payloads: false,
-            expected_errors: &[],
             wording: Wording::Explicit,
             fails_fast: true,
         }
@@ -100,7 +97,8 @@ pub struct User {
     pub sessions: Vec<History>,
     /// Its number, which is part of its values.
     pub number: usize,
-    pub(super) options: Options,
+    /// How it behaves.
+    pub options: Options,
     pub(super) progress: Arc<Mutex<Progress>>,
     nodes: Vec<Endpoint>,
     position: usize,
