@@ -1,6 +1,7 @@
 //! What happened during one drill: all that the judge sees. Times are seconds since its start.
 
 use super::{apps::App, topology::Host};
+pub use crate::load::flood::Counts as Load;
 use parking_lot::{Mutex, MutexGuard};
 use serde::Serialize;
 use std::{
@@ -172,14 +173,6 @@ pub struct Epoch {
     pub region: usize,
     pub epoch: u64,
     pub is_serving: bool,
-}
-
-/// Requests of a load generator.
-#[derive(Clone, Copy, Debug, Default, Serialize)]
-pub struct Load {
-    pub offered: u64,
-    pub served: u64,
-    pub refused: u64,
 }
 
 /// The history while it is written.

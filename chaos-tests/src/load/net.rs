@@ -13,7 +13,7 @@ pub(crate) fn runtime() -> io::Result<Runtime> {
 }
 
 /// A connection that sends at once what it is given.
-pub(super) async fn connect(address: SocketAddr) -> anyhow::Result<TcpStream> {
+pub(crate) async fn connect(address: SocketAddr) -> anyhow::Result<TcpStream> {
     let stream = TcpStream::connect(address).await.with_context(|| format!("cannot connect to {address}"))?;
     stream.set_nodelay(true)?;
     Ok(stream)

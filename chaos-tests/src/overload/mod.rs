@@ -1,8 +1,8 @@
 //! `chaos-tests overload`: goodput in a spike, and latency beside a noisy namespace, for several builds and Redis.
 
 mod neighbours;
+mod sessions;
 mod spike;
-mod wire;
 
 use crate::{
     load::runtime,
@@ -70,14 +70,14 @@ pub fn run(args: &OverloadArgs) -> anyhow::Result<()> {
 fn measure(args: &OverloadArgs, nodes: &[SocketAddr], cluster: Option<&Cluster>) -> Figures {
     let (runtime, mut figures) = (runtime()?, Vec::new());
     if args.only != Some(Part::Spike) {
-        runtime.block_on(wire::populate(nodes, neighbours::DATABASE))?;
+        runtime.block_on(sessions::populate(nodes, neighbours::DATABASE))?;
         for noise in Noise::ALL {
             let measured = runtime.block_on(neighbours::measure(nodes, noise))?;
             figures.extend(measured.map(|figure| figure.in_line(&format!("neighbour: {noise:?}"))));
         }
     }
     if args.only != Some(Part::Neighbours) {
-        runtime.block_on(wire::populate(nodes, 0))?;
+        runtime.block_on(sessions::populate(nodes, 0))?;
         let before = cluster.and_then(terms);
         let measured = runtime.block_on(spike::measure(nodes, args.factor.into()))?;
         let elections = cluster.and_then(terms).zip(before).map(|(after, before)| after - before);

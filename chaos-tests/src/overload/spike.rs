@@ -1,14 +1,10 @@
 //! Saves of existing sessions arrive in open loop, at a multiple of the measured capacity.
 
-use super::wire::{Batch, Connection, saturate};
-use crate::scenario::Figure;
+use super::sessions::{open, saturate, saves};
+use crate::{load::flood::Pipe, scenario::Figure};
 use futures::future::try_join_all;
-use std::{cell::Cell, net::SocketAddr, time::Duration};
-use tokio::{
-    io::AsyncWriteExt,
-    sync::mpsc,
-    time::{Instant, sleep, sleep_until, timeout_at},
-};
+use std::{cell::Cell, iter::repeat_with, net::SocketAddr, time::Duration};
+use tokio::time::{Instant, sleep, timeout_at};
 
 const CALIBRATION: Duration = Duration::from_secs(5);
 const LENGTH: Duration = Duration::from_secs(10);
@@ -20,8 +16,8 @@ const PIPELINE: usize = 32;
 /// Returns the capacity, the share of it that was served in time, the share of requests that was refused, and how long after the spike
 /// the last request was answered, if that was within 20 s.
 pub async fn measure(nodes: &[SocketAddr], factor: f64) -> anyhow::Result<[Figure; 4]> {
-    let batches = &Batch::saves(PIPELINE);
-    let open = || Connection::open(nodes, 0, CONNECTIONS as usize);
+    let batches = &saves(PIPELINE);
+    let open = || open(nodes, 0, CONNECTIONS as usize);
     let capacity = saturate(open().await?, batches, CALIBRATION).await?;
     anyhow::ensure!(capacity > 0.0, "the store served none of the calibration load");
     // Lets replication catch up.
@@ -29,31 +25,20 @@ pub async fn measure(nodes: &[SocketAddr], factor: f64) -> anyhow::Result<[Figur
     let period = Duration::from_secs_f64(PIPELINE as f64 / (factor * capacity)) * CONNECTIONS;
     let (connections, began) = (open().await?, Instant::now());
     let (end, (timely, refused)) = (began + LENGTH, &(Cell::new(0), Cell::new(0)));
-    let clients = (0..).zip(connections).map(|(number, Connection { mut requests, mut replies })| async move {
-        let (sent, mut unanswered) = mpsc::unbounded_channel();
-        let (mut due, requests) = (began + period * number / CONNECTIONS, &mut requests);
-        let send = async move {
-            // What a full socket has held back until the end is not sent.
-            while due.max(Instant::now()) < end {
-                sleep_until(due).await;
-                sent.send(due)?;
-                requests.write_all(&batches[rand::random_range(0..batches.len())].0).await?;
-                due += period;
-            }
-            anyhow::Ok(())
-        };
-        let receive = async {
-            while let Some(due) = unanswered.recv().await {
-                let served = replies.take(PIPELINE).await?;
-                refused.update(|count| count + PIPELINE - served);
-                timely.update(|count| count + if due.elapsed() <= IN_TIME { served } else { 0 });
-            }
-            Ok(())
-        };
-        tokio::try_join!(send, receive)
-    });
-    let ended = timeout_at(end + RECOVERY_MAX, try_join_all(clients)).await.ok().transpose()?;
-    let percent = |count: usize, rate: f64| (100.0 * count as f64 / rate / LENGTH.as_secs_f64()).round();
+    let client = |(number, pipe): (u32, Pipe)| {
+        let batches = repeat_with(|| batches[rand::random_range(0..batches.len())].clone());
+        let first = began + period * number / CONNECTIONS;
+        // What a full socket has held back until the end is not sent.
+        let batches =
+            (0..).zip(batches).take_while(move |(sent, _)| (first + period * *sent).max(Instant::now()) < end);
+        pipe.offer(first, period, batches.map(|(_, batch)| batch), move |counts, due| {
+            refused.update(|count| count + counts.refused);
+            timely.update(|count| count + if due.elapsed() <= IN_TIME { counts.served } else { 0 });
+        })
+    };
+    let ended =
+        timeout_at(end + RECOVERY_MAX, try_join_all((0..).zip(connections).map(client))).await.ok().transpose()?;
+    let percent = |count: u64, rate: f64| (100.0 * count as f64 / rate / LENGTH.as_secs_f64()).round();
     Ok([
         Figure::new("capacity", capacity, "/s"),
         Figure::new("of it answered within 1 s", percent(timely.get(), capacity), "%"),
