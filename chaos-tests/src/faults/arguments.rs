@@ -33,7 +33,7 @@ pub struct FaultsArgs {
     /// Pages per second and region.
     #[arg(long, default_value_t = 20, value_parser = value_parser!(u16).range(1..=1000))]
     pub(super) rate: u16,
-    /// List the rows and their expected failures.
+    /// List the rows.
     #[arg(long)]
     pub(super) list: bool,
     /// Run these rows, in this order [default: those of the availability contract]

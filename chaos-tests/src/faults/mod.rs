@@ -1,14 +1,13 @@
 //! The drills, `chaos-tests faults`: what users notice of faults, on real nodes and real TCP. See `docs/internals/drills.md`.
 //!
 //! `rows` pairs each `fault` with its `contract`. The `stage` runs it while `users` load each `page` of their `apps`, and records a `history`.
-//! The `judge` counts the harm in it, and the `report` fails the run unless `expected_failures` names every violation.
+//! The `judge` counts the harm in it, and the `report` fails the run on any violation.
 
 mod apps;
 mod arguments;
 mod balancer;
 mod cluster;
 mod contract;
-mod expected_failures;
 mod fault;
 mod history;
 mod inject;
@@ -30,7 +29,6 @@ pub use arguments::FaultsArgs;
 
 use crate::figures::{save, table, tell};
 use anyhow::{Context, anyhow};
-use contract::Check;
 use fault::Abilities;
 use network::{Dns, Namespaces, Network, Proxies, Transport};
 use plan::Drill;
@@ -52,7 +50,7 @@ use topology::Sizes;
 /// Runs the drills and prints the report. The calling thread stays in the run's namespaces.
 ///
 /// # Errors
-/// The first binary violates the contract unexpectedly, a drill cannot be completed, or the run is interrupted.
+/// The first binary violates the contract, a drill cannot be completed, or the run is interrupted.
 pub fn run(args: &FaultsArgs) -> anyhow::Result<()> {
     if args.list {
         return list();
@@ -169,7 +167,7 @@ impl Run<'_> {
             None => match stage.run(drill, logs.as_deref()).await {
                 Ok((history, machine)) => {
                     let judgement = judge::judge(&history, &drill.contract);
-                    (Verdict::of(&drill.name, &judgement, machine, &self.args.check), Some(judgement), Some(machine))
+                    (Verdict::of(&judgement, machine, &self.args.check), Some(judgement), Some(machine))
                 }
                 Err(error) => (Verdict::Error(format!("{error:#}")), None, None),
             },
@@ -240,12 +238,9 @@ fn labels(programs: &[PathBuf]) -> Vec<String> {
 }
 
 fn list() -> anyhow::Result<()> {
-    let mut table = table(&["row", "runs", "what happens", "expected to violate"], 4);
+    let mut table = table(&["row", "runs", "what happens"], 3);
     for (rows, runs) in [(rows::CONTRACT, "by default"), (rows::FURTHER, "with --all")] {
-        for row in rows {
-            let (checks, _) = expected_failures::of(row.name).unwrap_or_default();
-            table.add_row([row.name, runs, row.text, &Vec::from_iter(checks.iter().map(Check::to_string)).join(", ")]);
-        }
+        table.add_rows(rows.iter().map(|row| [row.name, runs, row.text]));
     }
     Ok(writeln!(stdout(), "{table}")?)
 }

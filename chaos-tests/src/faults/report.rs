@@ -2,7 +2,6 @@
 
 use super::{
     contract::{Check, Contract},
-    expected_failures,
     judge::{Judgement, Side, Tally},
     machine::Machine,
     rows,
@@ -43,7 +42,6 @@ pub struct Entry {
 #[serde(tag = "result", content = "why", rename_all = "kebab-case")]
 pub enum Verdict {
     Passed,
-    ExpectedFailure(&'static str),
     /// It violates only checks that `--check` leaves out.
     Tolerated,
     Failed(Vec<Check>),
@@ -57,8 +55,8 @@ pub enum Verdict {
 
 impl Verdict {
     /// No `enforced` checks means all.
-    pub fn of(row: &str, judgement: &Judgement, machine: Machine, enforced: &[Check]) -> Self {
-        let verdict = Self::weigh(judgement.violations.keys().copied().collect(), expected_failures::of(row), enforced);
+    pub fn of(judgement: &Judgement, machine: Machine, enforced: &[Check]) -> Self {
+        let verdict = Self::weigh(judgement.violations.keys().copied().collect(), enforced);
         if machine.is_starved() { verdict.starved() } else { verdict }
     }
 
@@ -66,28 +64,23 @@ impl Verdict {
     fn starved(self) -> Self {
         match self {
             Self::Failed(checks) if checks.iter().all(|check| check.depends_on_speed()) => Self::Inconclusive(checks),
-            Self::Passed | Self::ExpectedFailure(_) | Self::Tolerated => Self::Inconclusive(Vec::new()),
+            Self::Passed | Self::Tolerated => Self::Inconclusive(Vec::new()),
             other => other,
         }
     }
 
     fn fails_run(&self, is_strict: bool) -> bool {
         match self {
-            Self::Passed | Self::ExpectedFailure(_) | Self::Tolerated => false,
+            Self::Passed | Self::Tolerated => false,
             Self::Failed(_) | Self::Error(_) => true,
             Self::Inconclusive(violated) => is_strict || !violated.is_empty(),
             Self::Skipped(_) => is_strict,
         }
     }
 
-    fn weigh(mut violated: Vec<Check>, expected: Option<(&[Check], &'static str)>, enforced: &[Check]) -> Self {
+    fn weigh(mut violated: Vec<Check>, enforced: &[Check]) -> Self {
         if violated.is_empty() {
             return Self::Passed;
-        }
-        let (excused, reason) = expected.unwrap_or_default();
-        violated.retain(|check| !excused.contains(check));
-        if violated.is_empty() {
-            return Self::ExpectedFailure(reason);
         }
         violated.retain(|check| enforced.is_empty() || enforced.contains(check));
         if violated.is_empty() { Self::Tolerated } else { Self::Failed(violated) }
@@ -96,7 +89,6 @@ impl Verdict {
     fn label(&self) -> &'static str {
         match self {
             Self::Passed => "passed",
-            Self::ExpectedFailure(_) => "expected failure",
             Self::Tolerated => "tolerated",
             Self::Failed(_) => "FAILED",
             Self::Inconclusive(_) => "INCONCLUSIVE",
@@ -158,7 +150,7 @@ impl fmt::Display for Report {
                 writeln!(f, "{binary}: a lost region's users were served elsewhere after {time}.")?;
             }
         }
-        entries.retain(|entry| entry.verdict != Verdict::Passed || expected_failures::of(&entry.row).is_some());
+        entries.retain(|entry| entry.verdict != Verdict::Passed);
         entries.iter().try_for_each(|entry| write!(f, "\n{entry}"))
     }
 }
@@ -190,9 +182,7 @@ impl fmt::Display for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "- {} ({}) on {}: {}", self.name(), self.text, self.binary, self.verdict.label())?;
         match &self.verdict {
-            Verdict::Passed if expected_failures::of(&self.row).is_some() => write!(f, ", although listed as failing")?,
             Verdict::Passed | Verdict::Tolerated | Verdict::Inconclusive(_) => {}
-            Verdict::ExpectedFailure(reason) => write!(f, ": {reason}")?,
             Verdict::Failed(checks) => {
                 write!(f, ": {}", Vec::from_iter(checks.iter().map(Check::to_string)).join(", "))?
             }
@@ -215,21 +205,20 @@ impl fmt::Display for Entry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use Check::{FailedPage, LostSave, SlowPage};
+    use Check::{LostSave, SlowPage};
 
     #[test]
-    fn an_expected_failure_excuses_only_the_checks_that_it_names() {
-        let weigh = |violated, enforced: &[Check]| Verdict::weigh(violated, Some((&[FailedPage], "known")), enforced);
+    fn only_enforced_checks_fail_a_drill() {
+        let weigh = Verdict::weigh;
         assert_eq!(weigh(vec![], &[]), Verdict::Passed);
-        assert_eq!(weigh(vec![FailedPage], &[]), Verdict::ExpectedFailure("known"));
-        assert_eq!(weigh(vec![LostSave, FailedPage], &[]), Verdict::Failed(vec![LostSave]));
+        assert_eq!(weigh(vec![LostSave, SlowPage], &[]), Verdict::Failed(vec![LostSave, SlowPage]));
         assert_eq!(weigh(vec![SlowPage], &[LostSave]), Verdict::Tolerated);
         assert_eq!(weigh(vec![LostSave, SlowPage], &[LostSave]), Verdict::Failed(vec![LostSave]));
     }
 
     #[test]
     fn a_starved_drill_never_passes_and_still_fails_on_lost_data() {
-        let starved = |violated| Verdict::weigh(violated, None, &[]).starved();
+        let starved = |violated| Verdict::weigh(violated, &[]).starved();
         assert_eq!(starved(vec![]), Verdict::Inconclusive(vec![]));
         assert_eq!(starved(vec![SlowPage]), Verdict::Inconclusive(vec![SlowPage]));
         assert_eq!(starved(vec![LostSave, SlowPage]), Verdict::Failed(vec![LostSave, SlowPage]));
