@@ -13,7 +13,6 @@ pub use old_store::{OldStore, StoreKind};
 use crate::scenario::{self, Checks, Fault, Scenario, Stage, Step, Users, recover};
 use anyhow::ensure;
 use clap::Parser;
-use operator::Operator;
 use sentinel::ReplicatedRedis;
 use sojourn_test_kit::{
     client::resp::Client,
@@ -162,7 +161,7 @@ fn in_three_regions(nodes: usize, users: usize) -> anyhow::Result<Scenario> {
 }
 
 fn migration(cluster: Spec, url: String, users: Users) -> Scenario {
-    let setup = vec![Step::new("phase 1", move |stage| Operator::new(stage.region()).begin(&url))];
+    let setup = vec![Step::new("phase 1", move |stage| operator::begin(stage.region(), &url))];
     Scenario {
         name: "migrate".to_owned(),
         cluster,
@@ -175,9 +174,7 @@ fn migration(cluster: Spec, url: String, users: Users) -> Scenario {
 
 /// Changes the phase through a region.
 fn go(region: usize, from: u8, to: u8) -> Step {
-    Step::new(format!("phase {from} to {to}"), move |stage| {
-        Operator::new(&stage.cluster.regions()[region]).go(from, to)
-    })
+    Step::new(format!("phase {from} to {to}"), move |stage| operator::go(&stage.cluster.regions()[region], from, to))
 }
 
 fn check_sleepers(mut client: Client) -> anyhow::Result<()> {

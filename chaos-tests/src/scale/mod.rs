@@ -4,7 +4,6 @@
 //! all replicas, leads and slots are where they belong. Users may notice that by how long a visit takes, and by
 //! nothing else. What they notice while nothing is done tells how much of that is due to the step.
 
-mod operator;
 mod placement;
 
 use crate::{
@@ -12,11 +11,10 @@ use crate::{
     scenario::{self, Figure, Figures, Scenario, Stage, Step, Users},
 };
 use clap::{Parser, value_parser};
-use operator::leave;
 use placement::{Parts, copied, has, moved};
-use sojourn_admin::api::Status;
+use sojourn_admin::api::{Drain, Remove, Status};
 use sojourn_test_kit::{
-    client::admin::is_spread,
+    client::admin::{insist, is_spread},
     cluster::{Region, Spec},
     workload::{LogoutWay, Options, Workload},
 };
@@ -95,6 +93,17 @@ pub fn run(args: &ScaleArgs) -> anyhow::Result<()> {
         ..Scenario::default()
     };
     scenario::run(vec![scenario])
+}
+
+/// Drains a node, stops it and removes it, through the first one, which never leaves.
+fn leave(region: &mut Region, position: usize, timeout: Duration) -> anyhow::Result<()> {
+    let (http, node) = (region.first().http, region.nodes()[position].name.clone());
+    insist(http, "/v1/members/drain", &Drain { node: node.clone(), draining: true })?;
+    region.until(&format!("{node} to have nothing left"), timeout, |status| {
+        status.members.iter().any(|member| member.node == node && member.votes_in.is_empty() && member.leads.is_empty())
+    })?;
+    region.shut_down(position)?;
+    insist(http, "/v1/members/remove", &Remove { node, force: false })
 }
 
 impl ScaleArgs {

@@ -5,7 +5,7 @@ use sojourn_chaos_tests::examples;
 pub use sojourn_chaos_tests::examples::{copy_from, copy_of, install_npm, install_pip};
 use sojourn_cluster::backend::REQUEST_TIMEOUT;
 pub use sojourn_test_kit::required;
-use sojourn_test_kit::{Child, Launch, Request, cluster::Region, wait_until};
+use sojourn_test_kit::{Child, Launch, Request, cluster::Region, in_parallel, wait_until};
 use std::{
     net::SocketAddr,
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
@@ -161,12 +161,17 @@ pub struct Traffic<'a> {
 }
 
 impl Traffic<'_> {
+    /// Whether a visitor has found something wrong, so that waiting for them is of no use.
+    pub fn has_failed(&self) -> bool {
+        self.stop.load(Ordering::Relaxed)
+    }
+
     /// Waits until every visitor was answered `visits` more times.
     pub fn goes_on(&self, visits: u64) -> anyhow::Result<()> {
         let told = || self.acknowledged.iter().map(|told| told.load(Ordering::Relaxed));
         let wanted: Vec<u64> = told().map(|told| told + visits).collect();
         let reached = || told().zip(&wanted).all(|(told, wanted)| told >= *wanted);
-        let answered = || self.stop.load(Ordering::Relaxed) || reached();
+        let answered = || self.has_failed() || reached();
         let waited = wait_until("all visitors to be answered", PROGRESS_TIMEOUT, answered);
         waited.with_context(|| format!("told {:?} of {wanted:?} visits", told().collect::<Vec<_>>()))
     }
@@ -186,11 +191,11 @@ pub fn with_traffic(
 
 /// Lets visitors `visit` until they are told to stop, each on a thread of its own, while `events` happen. What each of them
 /// was told is counted in `acknowledged`.
-pub fn while_visited<'a>(
+pub fn while_visited<'a, T: Send>(
     acknowledged: impl IntoIterator<Item = &'a AtomicU64>,
-    visit: impl Fn(usize, &AtomicBool) -> anyhow::Result<()> + Sync,
+    visit: impl Fn(usize, &AtomicBool) -> anyhow::Result<T> + Sync,
     events: impl FnOnce(&Traffic<'_>) -> anyhow::Result<()>,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Vec<T>> {
     let acknowledged: Vec<&AtomicU64> = acknowledged.into_iter().collect();
     let stop = AtomicBool::new(false);
     let visit = |number| {
@@ -200,14 +205,12 @@ pub fn while_visited<'a>(
         ended
     };
     std::thread::scope(|scope| {
-        let visit = &visit;
-        let visits: Vec<_> = (0..acknowledged.len()).map(|number| scope.spawn(move || visit(number))).collect();
+        let count = acknowledged.len();
+        let visits = scope.spawn(move || in_parallel(0..count, visit));
         let happened = events(&Traffic { acknowledged, stop: &stop });
         stop.store(true, Ordering::Relaxed);
-        for visit in visits {
-            visit.join().map_err(|_| anyhow::anyhow!("a visitor panicked"))??;
-        }
-        happened
+        let visited = visits.join().expect("it only waits")?;
+        happened.map(|()| visited)
     })
 }
 

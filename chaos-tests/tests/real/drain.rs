@@ -1,9 +1,11 @@
 //! A region of three is drained while its sessions are read and written in all of them: each visitor goes from region to region
 //! with a token, and finds what was written last, wherever the session is by then. A node that gives them away is killed.
 
-use crate::{app::PROGRESS_TIMEOUT, counts::visits};
+use crate::{
+    app::{PROGRESS_TIMEOUT, Traffic, while_visited},
+    counts::visits,
+};
 use anyhow::{Context, ensure};
-use futures::future::try_join_all;
 use sojourn_admin::api::{DrainRegion, Draining, List, Page, RegionName, RegionStatus, Session as Shown, Which};
 use sojourn_client::{Client, Error, NewSession, Put, Session, SessionId};
 use sojourn_core::Slot;
@@ -15,7 +17,7 @@ use sojourn_test_kit::{
     },
     cluster::{self, Cluster, Node, Region, Spec},
     history::{Event, History, Operation, Outcome, now_ms},
-    until_done, wait_until,
+    in_parallel, until_done, wait_until,
 };
 use std::{
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
@@ -62,15 +64,9 @@ fn drained(world: &mut Cluster) -> anyhow::Result<()> {
     // Shards that look for a leader say nothing.
     until_done("what a drain would do", DRAINED_MAX, || foreseen(world, all))?;
 
-    let (stop, acknowledged) = (AtomicBool::new(false), [const { AtomicU64::new(0) }; VISITED]);
-    let mut histories = std::thread::scope(|scope| {
-        let visitors = ids.iter().zip(&acknowledged).map(|(id, told)| visit(&clients, id, told, &stop));
-        let visiting = scope.spawn(|| runtime.block_on(try_join_all(visitors)));
-        let done = drain_under_visits(world, &acknowledged, || visiting.is_finished());
-        stop.store(true, Ordering::Relaxed);
-        let visited = visiting.join().map_err(|_| anyhow::anyhow!("a visitor panicked"))?;
-        visited.and_then(|histories| done.map(|()| histories))
-    })?;
+    let acknowledged = [const { AtomicU64::new(0) }; VISITED];
+    let visitor = |at: usize, stop: &AtomicBool| runtime.block_on(visit(&clients, &ids[at], &acknowledged[at], stop));
+    let mut histories = while_visited(&acknowledged, visitor, |traffic| drain_under_visits(world, traffic))?;
     for (id, history) in ids.iter().zip(&mut histories) {
         // A region may answer with a state of a second ago to somebody who has not seen a later one.
         let seen: Vec<_> = clients.iter().filter_map(|client| client.token(id)).collect();
@@ -109,7 +105,7 @@ async fn visit(clients: &[Client], id: &SessionId, told: &AtomicU64, stop: &Atom
         match client.put(id, Put::new().field("visits", next.to_string()).if_version(session.version)).await {
             Ok(_) => {
                 record(&mut history, Operation::Update(next), Outcome::Done, sent_ms)?;
-                told.store(next, Ordering::Relaxed);
+                told.fetch_add(1, Ordering::Relaxed);
             }
             // It has got another home since it was read, and with that another version.
             Err(Error::Conflict { .. }) => {}
@@ -134,10 +130,8 @@ fn record(history: &mut History, operation: Operation, outcome: Outcome, sent_ms
 }
 
 /// Drains the region, and waits until no home is left in it and every session was visited since.
-fn drain_under_visits(world: &mut Cluster, told: &[AtomicU64], failed: impl Fn() -> bool) -> anyhow::Result<()> {
-    let now = || told.iter().map(|told| told.load(Ordering::Relaxed)).collect::<Vec<_>>();
-    let moved_on = |before: &[u64]| now().iter().zip(before).all(|(now, before)| now > before);
-    wait_until("all sessions to be visited", DRAINED_MAX, || failed() || moved_on(&[0; VISITED]))?;
+fn drain_under_visits(world: &mut Cluster, traffic: &Traffic<'_>) -> anyhow::Result<()> {
+    traffic.goes_on(1)?;
     let drain = DrainRegion { region: "na".to_owned(), draining: true };
     retry(DRAINED_MAX, &[], || post(&world.regions()[1], "/v1/regions/drain", &drain))?;
     // Whoever leads its shards next goes on.
@@ -152,11 +146,10 @@ fn drain_under_visits(world: &mut Cluster, told: &[AtomicU64], failed: impl Fn()
     }
     // A session that is written without pause leaves when no answer of it may be asked for again, which is a matter of luck.
     wait_until("what is idle to leave", DRAINED_MAX, || {
-        failed() || idle_of_na(world).is_ok_and(|left| left.is_empty())
+        traffic.has_failed() || idle_of_na(world).is_ok_and(|left| left.is_empty())
     })
     .with_context(|| format!("{:?} of what is idle is left", idle_of_na(world)))?;
-    let before = now();
-    wait_until("all sessions to be visited again", DRAINED_MAX, || failed() || moved_on(&before))
+    traffic.goes_on(1)
 }
 
 /// Which sessions that nobody asks for are still at home in `na`, as any region knows.
@@ -198,7 +191,7 @@ fn foreseen(world: &Cluster, all: u64) -> anyhow::Result<()> {
 
 fn what_was_idle_or_ended_is_so(world: &Cluster) -> anyhow::Result<()> {
     for region in world.regions() {
-        in_parallel(&region.nodes()[2], IDLE, |client, number| {
+        check_all(&region.nodes()[2], IDLE, |client, number| {
             let read = client.get(&format!("idle:{number}"))?;
             ensure!(read == Some(number.to_string()), "idle:{number} reads {read:?}");
             Ok(())
@@ -222,7 +215,7 @@ fn nothing_idle_is_left_in_it(world: &mut Cluster) -> anyhow::Result<()> {
     // Others may look for a leader, but nobody may need the one that is gone.
     let of_na = format!("region {NA} ");
     for region in &world.regions()[1..] {
-        in_parallel(region.first(), IDLE, |client, number| {
+        check_all(region.first(), IDLE, |client, number| {
             let id = format!("idle:{number}");
             let mut written = Ok(Reply::Nil);
             wait_until("whoever leads the session", DRAINED_MAX, || {
@@ -238,18 +231,15 @@ fn nothing_idle_is_left_in_it(world: &mut Cluster) -> anyhow::Result<()> {
 }
 
 /// Checks `count` sessions over several connections, since most requests wait for another region.
-fn in_parallel(
+fn check_all(
     node: &Node,
     count: usize,
     check: impl Fn(&mut resp::Client, usize) -> anyhow::Result<()> + Sync,
 ) -> anyhow::Result<()> {
     const CONNECTIONS: usize = 16;
-    let share = &|first: usize| {
+    let share = |first: usize| {
         let mut client = node.connect()?;
         (first..count).step_by(CONNECTIONS).try_for_each(|number| check(&mut client, number))
     };
-    std::thread::scope(|scope| {
-        let threads = Vec::from_iter((0..CONNECTIONS).map(|first| scope.spawn(move || share(first))));
-        threads.into_iter().try_for_each(|thread| thread.join().expect("no panic"))
-    })
+    in_parallel(0..CONNECTIONS, share).map(drop)
 }

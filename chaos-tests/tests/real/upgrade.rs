@@ -12,36 +12,14 @@ fn upgrade_from(commit: &str) -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "not the latest release: run by .ci/full"]
-fn users_do_not_notice_an_upgrade_from_the_first_release() -> anyhow::Result<()> {
-    upgrade_from(released::FIRST)
-}
-
-#[test]
-#[ignore = "not the latest release: run by .ci/full"]
-fn users_do_not_notice_an_upgrade_from_the_second_release() -> anyhow::Result<()> {
-    upgrade_from(released::SECOND)
-}
-
-#[test]
-#[ignore = "not the latest release: run by .ci/full"]
-fn users_do_not_notice_an_upgrade_from_the_third_release() -> anyhow::Result<()> {
-    upgrade_from(released::THIRD)
-}
-
-#[test]
-#[ignore = "not the latest release: run by .ci/full"]
-fn users_do_not_notice_an_upgrade_from_the_fourth_release() -> anyhow::Result<()> {
-    upgrade_from(released::FOURTH)
-}
-
-#[test]
-#[ignore = "not the latest release: run by .ci/full"]
-fn users_do_not_notice_an_upgrade_from_the_fifth_release() -> anyhow::Result<()> {
-    upgrade_from(released::FIFTH)
-}
-
-#[test]
-fn users_do_not_notice_an_upgrade_from_the_sixth_release() -> anyhow::Result<()> {
+fn users_do_not_notice_an_upgrade_from_the_latest_release() -> anyhow::Result<()> {
     upgrade_from(released::SIXTH)
+}
+
+#[test]
+#[ignore = "not the latest release: run by .ci/full"]
+fn users_do_not_notice_an_upgrade_from_any_earlier_release() -> anyhow::Result<()> {
+    [released::FIRST, released::SECOND, released::THIRD, released::FOURTH, released::FIFTH]
+        .into_iter()
+        .try_for_each(upgrade_from)
 }

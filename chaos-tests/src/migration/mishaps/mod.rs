@@ -4,7 +4,7 @@
 mod postgres;
 mod redis;
 
-use super::{OldStore, SESSION, StoreKind, missing, operator::Operator};
+use super::{OldStore, SESSION, StoreKind, missing, operator};
 use crate::scenario::{Figure, Scenario, Step};
 use anyhow::{Context, bail, ensure};
 use sojourn_test_kit::{
@@ -94,7 +94,7 @@ impl Stage<'_> {
     }
 
     fn go(&self, from: u8, to: u8) -> anyhow::Result<()> {
-        Operator::new(self.region).go(from, to)
+        operator::go(self.region, from, to)
     }
 
     /// Sends a command of the application.
