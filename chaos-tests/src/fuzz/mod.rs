@@ -12,18 +12,16 @@ mod worker;
 use crate::figures::table;
 use anyhow::{Context, ensure};
 use clap::Args;
-use parking_lot::Mutex;
 use sojourn_fuzz::{Failure, Job, Outcome, receive, send};
-use sojourn_test_kit::{cargo, workspace};
+use sojourn_test_kit::{cargo, in_parallel, workspace};
 use std::{
     collections::BTreeMap,
+    ffi::{OsStr, OsString},
     fs,
     io::{Write, stdout},
-    iter::repeat_with,
     path::{Path, PathBuf},
     process::{Command, Stdio},
-    sync::atomic::{AtomicUsize, Ordering::Relaxed},
-    thread::{available_parallelism, scope},
+    thread::available_parallelism,
     time::Duration,
 };
 use targets::Target;
@@ -81,26 +79,19 @@ pub fn run(args: &FuzzArgs) -> anyhow::Result<()> {
         let is_accepted = worker::Worker::start(targets[0]).read(&input).is_accepted;
         return Ok(writeln!(stdout(), "{}", if is_accepted { "accepted" } else { "refused" })?);
     }
-    conclude(&targets, &feed(args, &targets)?)
+    conclude(&feed(args, &targets)?)
 }
 
 /// Feeds as many targets at a time as there are cores.
-fn feed(args: &FuzzArgs, targets: &[&'static Target]) -> anyhow::Result<Vec<Outcome>> {
-    let engine =
-        build(cargo().args(["build", "--package=sojourn-fuzz", "--features=engine"]), "engine", "fuzz-engine")?;
+fn feed(args: &FuzzArgs, targets: &[&'static Target]) -> anyhow::Result<BTreeMap<&'static str, Outcome>> {
+    let engine = build(cargo().args(["build", "--features=sojourn-fuzz/engine"]), "engine", "fuzz-engine")?;
     let worker = if args.coverage { build_with_coverage()? } else { std::env::current_exe()? };
     let threads = available_parallelism().map_or(1, usize::from).min(targets.len());
     let share = Duration::from_secs(args.seconds).mul_f64(threads as f64 / targets.len() as f64);
     let feed_one = |target: &Target| {
-        let corpus = (target.corpus)();
+        let (corpus, arguments) = ((target.corpus)(), ["fuzz", "--worker", "--target", target.name].map(OsStr::new));
         let job = Job {
-            worker: vec![
-                worker.clone().into(),
-                "fuzz".into(),
-                "--worker".into(),
-                "--target".into(),
-                target.name.into(),
-            ],
+            worker: [worker.as_os_str()].into_iter().chain(arguments).map(OsString::from).collect(),
             has_coverage: args.coverage,
             tokens: corpus.tokens(),
             inputs: corpus.inputs,
@@ -110,18 +101,11 @@ fn feed(args: &FuzzArgs, targets: &[&'static Target]) -> anyhow::Result<Vec<Outc
         };
         run_engine(&engine, &job).with_context(|| format!("the engine failed on the target {}", target.name))
     };
-    let (next, outcomes) = (AtomicUsize::new(0), Mutex::new(BTreeMap::new()));
-    scope(|scope| {
-        for _ in 0..threads {
-            scope.spawn(|| {
-                for at in repeat_with(|| next.fetch_add(1, Relaxed)).take_while(|at| *at < targets.len()) {
-                    let outcome = feed_one(targets[at]);
-                    outcomes.lock().insert(at, outcome);
-                }
-            });
-        }
-    });
-    outcomes.into_inner().into_values().collect()
+    let shares = in_parallel(0..threads, |first| {
+        let own = targets.iter().skip(first).step_by(threads);
+        own.map(|target| Ok((target.name, feed_one(target)?))).collect::<anyhow::Result<Vec<_>>>()
+    })?;
+    Ok(shares.into_iter().flatten().collect())
 }
 
 fn run_engine(engine: &Path, job: &Job) -> anyhow::Result<Outcome> {
@@ -130,25 +114,25 @@ fn run_engine(engine: &Path, job: &Job) -> anyhow::Result<Outcome> {
     Ok(receive(&mut &engine.wait_with_output()?.stdout[..])?)
 }
 
-/// This program again. It shares the dependencies of other builds, and only its final file lies apart.
+/// This program again, with branch counters in the workspace's crates.
 fn build_with_coverage() -> anyhow::Result<PathBuf> {
-    let mut cargo = cargo();
-    cargo.env("RUSTC_WORKSPACE_WRAPPER", workspace().join("chaos-tests/fuzz/instrument.sh"));
-    cargo.env("CARGO_BUILD_BUILD_DIR", workspace().join("target"));
-    build(cargo.args(["build", "--workspace"]), "coverage", "chaos-tests")
+    let wrapper = workspace().join("chaos-tests/fuzz/instrument.sh");
+    build(cargo().env("RUSTC_WORKSPACE_WRAPPER", wrapper).arg("build"), "coverage", "chaos-tests")
 }
 
+/// Only the program lies apart. Its dependencies are those of other builds, for which the whole workspace has to choose the features.
 fn build(cargo: &mut Command, directory: &str, program: &str) -> anyhow::Result<PathBuf> {
     let directory = workspace().join(FINDINGS).join(directory);
-    let status = cargo.args(["--bin", program, "--target-dir"]).arg(&directory).status().context("cannot run cargo")?;
+    cargo.env("CARGO_BUILD_BUILD_DIR", workspace().join("target")).args(["--workspace", "--bin", program]);
+    let status = cargo.arg("--target-dir").arg(&directory).status().context("cannot run cargo")?;
     ensure!(status.success(), "{program} does not build ({status})");
     Ok(directory.join("debug").join(program))
 }
 
 /// Prints what became of the targets, and saves the inputs of failures.
-fn conclude(targets: &[&Target], outcomes: &[Outcome]) -> anyhow::Result<()> {
+fn conclude(outcomes: &BTreeMap<&str, Outcome>) -> anyhow::Result<()> {
     let (mut table, mut wrong) = (table(&["target", "inputs", "accepted", "kept for new branches"], 1), Vec::new());
-    for (Target { name, .. }, Outcome { tried, accepted, kept, failure }) in targets.iter().zip(outcomes) {
+    for (name, Outcome { tried, accepted, kept, failure }) in outcomes {
         let share = format!("{:.1} %", *accepted as f64 * 100.0 / *tried as f64);
         table.add_row([(*name).to_owned(), tried.to_string(), share, kept.to_string()]);
         if let Some(Failure { input, why }) = failure {

@@ -1,7 +1,7 @@
-//! `chaos-tests fuzz` notices what no parser may do. The gate runs it on the real parsers.
+//! `chaos-tests fuzz` notices what no parser may do.
 
 use crate::beside;
-use sojourn_test_kit::{Said, said};
+use sojourn_test_kit::{Said, said, workspace};
 use std::{fs, path::Path};
 
 fn fuzz(directory: &Path, arguments: &str) -> Said {
@@ -25,7 +25,13 @@ fn a_panic_unjustified_memory_and_an_endless_loop_are_reported() -> anyhow::Resu
 }
 
 #[test]
-#[ignore = "builds the engine: run by .ci/full"]
+#[ignore = "builds the engine: run by .ci/run"]
+fn every_target_bears_broken_input() {
+    fuzz(&workspace(), "--inputs 2000").prints(0, &["| resp "]);
+}
+
+#[test]
+#[ignore = "builds the engine: run by .ci/run"]
 fn the_engine_follows_its_seed_and_saves_the_shortest_failing_input() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let fuzz = |arguments: &str| fuzz(directory.path(), arguments);
@@ -37,5 +43,6 @@ fn the_engine_follows_its_seed_and_saves_the_shortest_failing_input() -> anyhow:
     fuzz("--target planted-panic --inputs 2000").reports(1, &["planted-panic panicked at", again]);
     assert_eq!(fs::read_to_string(directory.path().join("target/fuzz/planted-panic-1.hex"))?.trim().len(), 2);
     fuzz(again).reports(1, &["planted-panic panicked at"]);
+    fuzz("--target planted-memory --inputs 2000").reports(1, &["bytes of memory", "planted-memory-1.hex"]);
     Ok(())
 }
