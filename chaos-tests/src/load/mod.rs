@@ -1,10 +1,12 @@
 //! The load generator: the same closed loop for Sojourn and for its peers, and an open one for what goes on beside.
+//! `flood` overloads a store, for the drills and for `overload`.
 //!
 //! One thread drives all connections. It shares the machine with the servers, so it does little per operation: requests are
 //! built in place, replies are glanced at, nothing is allocated.
 
 mod drive;
 mod etcd;
+pub(crate) mod flood;
 mod keys;
 mod nats;
 mod net;

@@ -3,16 +3,20 @@
 //! The load is a third of what the whole world can do, and open: a write that has to wait counts from when it was due.
 
 use super::{
-    Plan, Row,
+    Plan,
     loads::{self, updates},
 };
 use crate::{
     figures::at,
     load::{Stop, Target},
+    scenario::{Fault, Figure, Figures},
 };
-use anyhow::{Context, anyhow};
-use sojourn_test_kit::cluster::{Region, Spec};
-use std::{slice, thread};
+use anyhow::Context;
+use sojourn_test_kit::{
+    cluster::{Cluster, Region, Spec},
+    in_parallel,
+};
+use std::slice;
 
 /// Connections of each region while its saturation is looked for.
 const SATURATING_CONNECTIONS: usize = 32;
@@ -26,40 +30,32 @@ const LOAD_PART: f64 = 1.0 / 3.0;
 /// However slow the machine was while that was measured: without writes there is nothing to watch.
 const WRITES_PER_S_MIN: f64 = 30.0;
 
-pub(super) fn run(plan: &Plan) -> anyhow::Result<Vec<Row>> {
-    let world = plan.start(Vec::new())?;
-    let saturation = saturation(plan, world.regions()).with_context(|| world.tails())?;
+pub(super) fn run(plan: &Plan, world: &mut Cluster) -> Figures {
+    let saturation = saturation(plan, world.regions())?;
     let total_per_s = (saturation * LOAD_PART).max(WRITES_PER_S_MIN);
-    let together_ms = p99_ms(plan, world.regions(), total_per_s).with_context(|| world.tails())?;
-    drop(world);
+    let together_ms = p99_ms(plan, world.regions(), total_per_s)?;
+    (0..world.regions().len()).try_for_each(|region| Fault::Kill.inject(world, region))?;
     let region = Region::start(&Spec { place: plan.place.clone(), ..Spec::default() })?;
     let alone = slice::from_ref(&region);
-    // It has behind it what the three had: its leads stay where they are, and its log has grown.
-    plan.wait_settled(alone)?;
+    // It has behind it what the three had: its log has grown.
     self::saturation(plan, alone).with_context(|| region.tails())?;
     let alone_ms = p99_ms(plan, alone, total_per_s).with_context(|| region.tails())?;
     let load = format!("{total_per_s:.0} writes/s in all");
     Ok(vec![
-        Row::new("saturation of three regions together", saturation, "writes/s"),
-        Row::new(format!("write p99 of one region alone, {load}"), alone_ms, "ms"),
-        Row::new(format!("write p99 in three regions, {load}"), together_ms, "ms"),
-        Row::new("write p99 with streams, times that of one region alone", together_ms / alone_ms, "").wanted(1.5),
+        Figure::new("saturation of three regions together", saturation, "writes/s"),
+        Figure::new(format!("write p99 of one region alone, {load}"), alone_ms, "ms"),
+        Figure::new(format!("write p99 in three regions, {load}"), together_ms, "ms"),
+        Figure::new("write p99 with streams, times that of one region alone", together_ms / alone_ms, "").wanted(1.5),
     ])
 }
 
 /// Writes a second that all regions together can do.
 fn saturation(plan: &Plan, regions: &[Region]) -> anyhow::Result<f64> {
     let stop = Stop::After { warm_up: plan.warm_up, measured: plan.measured / 2 };
-    let rates = thread::scope(|scope| {
-        let loads = regions.iter().enumerate().map(|(number, region)| {
-            let (target, load) = (Target::of(region), updates(plan, number, SATURATING_CONNECTIONS));
-            scope.spawn(move || load.run(&target, stop, || {}).map(|measured| measured.rate()))
-        });
-        // All of them are begun before the first is waited for.
-        let loads: Vec<_> = loads.collect();
-        loads.into_iter().map(|load| load.join().map_err(|_| anyhow!("a load panicked"))?).collect::<Vec<_>>()
-    });
-    rates.into_iter().sum()
+    let rates = in_parallel(regions.iter().enumerate(), |(number, region)| {
+        Ok(updates(plan, number, SATURATING_CONNECTIONS).run(&Target::of(region), stop, || {})?.rate())
+    })?;
+    Ok(rates.iter().sum())
 }
 
 /// The 99th percentile of writes in all regions, each with an equal part of the load.

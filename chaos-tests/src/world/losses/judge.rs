@@ -1,6 +1,6 @@
 //! Compares the writes that the checker finds missing with the reported data-loss window and the conflict log.
 
-use super::{Kind, load::home};
+use super::load::home;
 use sojourn_admin::api::{Conflict, Cut, Orphans, RegionStatus};
 use sojourn_core::{ShardId, Slot, SlotTable, Stamp};
 use sojourn_test_kit::{
@@ -149,10 +149,9 @@ pub(super) fn after(told: &[History], found: &[Option<u64>], journal: &BTreeMap<
 }
 
 /// The last number of each session that lies in the journal as what a region had that was away.
-pub(super) fn journaled(conflicts: &[Conflict], kind: Kind) -> BTreeMap<String, u64> {
+pub(super) fn journaled(conflicts: &[Conflict]) -> BTreeMap<String, u64> {
     let mut journal = BTreeMap::new();
-    // Where writes waited for another region, none that was acknowledged may have gone apart.
-    for conflict in conflicts.iter().filter(|_| kind == Kind::Cut) {
+    for conflict in conflicts {
         let value = conflict.mine.fields.as_ref().and_then(|fields| fields.get(""));
         let number = value.and_then(|value| version_of(value)).unwrap_or_default();
         let last: &mut u64 = journal.entry(conflict.session.clone()).or_default();

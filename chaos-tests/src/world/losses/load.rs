@@ -1,15 +1,15 @@
 //! The workload while a region is lost. Its users only write, since reads may be stale until the region is reconciled.
 
-use anyhow::{anyhow, bail};
+use crate::world::loads::until_known;
+use anyhow::bail;
 use sojourn_test_kit::{
-    PATIENCE,
     client::resp::Reply,
     cluster::{Cluster, Region},
     history::{History, Operation},
-    wait_until,
+    in_parallel,
     workload::{Options, Step, User, Workload},
 };
-use std::{slice, thread, time::Duration};
+use std::time::Duration;
 
 /// Sessions of each home that are written through each region. Half of their users quit before the loss.
 const SESSIONS_PER_PAIR: usize = 4;
@@ -42,15 +42,15 @@ impl Load {
     /// Creates the sessions, each in its home and with `name` before its id, then begins.
     pub fn begin(world: &Cluster, lost: usize, name: String) -> anyhow::Result<Self> {
         let regions = world.regions();
-        let user = |number, home: usize, via: usize, pause| {
+        let user = |number, via: usize, pause| {
             let options = Options { pause, lifetime: Duration::from_secs(86_400), ..Options::default() };
-            User::new(number, regions[via].nodes(), options).logging_in_at(regions[home].nodes())
+            User::new(number, regions[via].nodes(), options)
         };
         let mut groups: [Vec<User>; 5] = Default::default();
         let [surviving, own, quitting, forwarded, leaving] = &mut groups;
         for via in 0..regions.len() {
             for (home, number) in (0..regions.len()).flat_map(|home| (0..SESSIONS_PER_PAIR).map(move |at| (home, at))) {
-                let mut writer = user(number, home, via, WRITE_PAUSE);
+                let mut writer = user(number, via, WRITE_PAUSE);
                 writer.add_session(format!("{name}:{home}:{via}:{number}"));
                 match (number % 2 == 1, via == lost, home == lost) {
                     (true, ..) => quitting.push(writer),
@@ -59,7 +59,7 @@ impl Load {
                     (false, true, false) => forwarded.push(writer),
                 }
             }
-            let mut leaver = user(via, lost, via, LOGOUT_PAUSE);
+            let mut leaver = user(via, via, LOGOUT_PAUSE);
             for number in 0..LOGOUTS_PER_REGION {
                 leaver.add_session(format!("{name}:{lost}:end:{via}:{number}"));
             }
@@ -69,7 +69,7 @@ impl Load {
 
         let [surviving, own, quitting, forwarded, leaving] = groups;
         let write = |users: Vec<User>| Workload::run(users, |user| user.save(0));
-        let logins = Workload::run((0..regions.len()).map(|via| user(via, via, via, LOGIN_PAUSE)), move |user| {
+        let logins = Workload::run((0..regions.len()).map(|via| user(via, via, LOGIN_PAUSE)), move |user| {
             let session = user.add_session(format!("{name}:{}:new:{}", user.number, user.sessions.len()));
             user.save(session)
         })?;
@@ -84,13 +84,13 @@ impl Load {
 
     /// Waits until every writer in the surviving regions has written once more.
     pub fn wait_written(&self) -> anyhow::Result<()> {
-        Workload::all_visit(slice::from_ref(&self.surviving), 1)
+        Workload::all_save(&[&self.surviving], 1)
     }
 
     /// Waits until the region that is about to be lost has acknowledged writes that were sent after this call.
     pub fn wait_unheard(&self) -> anyhow::Result<()> {
         // The first one may be in flight already.
-        Workload::all_visit(slice::from_ref(&self.own), 2)
+        Workload::all_save(&[&self.own], 2)
     }
 
     /// Stops all users, and returns the histories of their sessions.
@@ -113,20 +113,20 @@ fn log_out_next(user: &mut User) -> Step {
 
 /// Also waits for replication: a write in a region that lacks the session would create another one, with another home.
 fn create_sessions(regions: &[Region], users: Vec<&mut User>) -> anyhow::Result<()> {
-    let count = |region: &Region| -> anyhow::Result<usize> {
-        match region.first().connect()?.until_answered(&[b"DBSIZE"])? {
-            Reply::Int(count) => Ok(usize::try_from(count)?),
-            other => bail!("sessions cannot be counted: {other:?}"),
-        }
-    };
-    let counts = || regions.iter().map(count).collect::<anyhow::Result<Vec<_>>>();
-    let created: usize = users.iter().map(|user| user.sessions.len()).sum();
-    let wanted = Vec::from_iter(counts()?.into_iter().map(|before| before + created));
-    thread::scope(|scope| {
-        let threads = Vec::from_iter(users.into_iter().map(|user| {
-            scope.spawn(move || (0..user.sessions.len()).try_for_each(|at| user.complete(at, Operation::Save(1))))
-        }));
-        threads.into_iter().try_for_each(|thread| thread.join().map_err(|_| anyhow!("a user panicked"))?)
+    let before = in_parallel(regions, |region| match region.first().connect()?.until_answered(&[b"DBSIZE"])? {
+        Reply::Int(count) => Ok(u64::try_from(count)?),
+        other => bail!("sessions cannot be counted: {other:?}"),
     })?;
-    wait_until("all regions to know the sessions", PATIENCE, || counts().is_ok_and(|counts| counts == wanted))
+    let created = in_parallel(users, |user| {
+        let home = &regions[home(&user.sessions[0]).expect("ids name their home")];
+        let mut at_home = User::new(user.number, home.nodes(), user.options);
+        at_home.sessions = std::mem::take(&mut user.sessions);
+        (0..at_home.sessions.len()).try_for_each(|session| at_home.complete(session, Operation::Save(1)))?;
+        user.sessions = at_home.sessions;
+        Ok(user.sessions.len() as u64)
+    })?;
+    regions
+        .iter()
+        .zip(before)
+        .try_for_each(|(region, before)| until_known(region, before + created.iter().sum::<u64>()))
 }

@@ -1,101 +1,173 @@
-//! What the loss of a whole region does to what was acknowledged: all its nodes are killed at once under writes through it and
-//! through others, others act for it, it comes back, what it wrote is settled, and it takes over again. Region after region.
+//! What the loss of a region does to acknowledged writes. Each region in turn is killed under writes through it and through the others,
+//! is failed over, returns, reconciles its writes and is failed back.
 //!
-//! `geo` is for a namespace whose writes wait for another region: nothing that was acknowledged may ever be missing. `cut` is
-//! for one whose writes do not: what is missing may be missing only as far as `sojourn region status` says, and once the
-//! region is back every acknowledged value must be current or in the journal. Destroyed is destroyed in both.
-//!
-//! `frozen` kills nobody: the nodes of a region stand still until others act for it, and then go on as if nothing had been.
+//! With `ack = geo`, no acknowledged write may ever be missing. With `ack = local`, only those within the data-loss window that `sojourn
+//! region status` reports, and after the return each must be current or in the conflict log. A logout holds with both.
 
-mod frozen;
 mod judge;
 mod load;
-pub(crate) mod operator;
-mod script;
 
-use super::{Plan, Row};
+use super::Plan;
+use crate::{
+    figures::tell,
+    scenario::{Fault, Figure, Figures, Scenario, Step, recover, restart, wait_for_region},
+    sites::configure,
+};
 use anyhow::Context;
-pub(super) use frozen::frozen;
-use script::Loss;
-use sojourn_test_kit::cluster::Spec;
+use judge::{After, Missing, Reported};
+use load::Load;
+use sojourn_admin::api::{Conflict, Conflicts, FailOver, ListConflicts};
+use sojourn_core::SlotTable;
+use sojourn_test_kit::{
+    PATIENCE,
+    client::admin,
+    cluster::{Cluster, Region, Spec},
+    history::{History, now_ms},
+    in_parallel, wait_until,
+    workload::version_of,
+};
+use std::{collections::BTreeMap, net::SocketAddr, thread::sleep, time::Duration};
 
-/// What is wanted of the writes that are lost with a region.
+/// Connections over which the sessions are read in each region.
+const READERS: usize = 32;
+
+/// How long a partitioned region goes on before it is killed.
+const PARTITIONED: Duration = Duration::from_secs(1);
+
+/// The namespace's `ack`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
-    /// Writes wait for another region.
+pub(super) enum Ack {
     Geo,
-    /// They do not.
-    Cut,
+    Local,
 }
 
-pub(super) fn geo(plan: &Plan) -> anyhow::Result<Vec<Row>> {
-    let losses = lose_all(plan, Kind::Geo)?;
-    let sum = |part: fn(&Loss) -> u64| losses.iter().map(part).sum::<u64>();
-    let acknowledged = sum(|loss| loss.acknowledged);
-    let what = format!("acknowledged writes lost with a region, of {acknowledged} that waited for another one");
-    let lost = sum(|loss| loss.missing.count + loss.after.missing);
-    let note = format!("all nodes killed under load {} times, each region in turn; {}", losses.len(), times(&losses)?);
-    Ok(vec![Row::never(what, lost).note(note), revived(&losses)])
-}
-
-pub(super) fn cut(plan: &Plan) -> anyhow::Result<Vec<Row>> {
-    let losses = lose_all(plan, Kind::Cut)?;
-    let sum = |part: fn(&Loss) -> u64| losses.iter().map(part).sum::<u64>();
-    let reported_s = longest(&losses, |loss| loss.missing.reported_ms as f64 / 1e3)?;
-    let note = format!(
-        "{} writes of {} were missing after {} losses; {}",
-        sum(|loss| loss.missing.count),
-        sum(|loss| loss.acknowledged),
-        losses.len(),
-        times(&losses)?
-    );
-    let counts = format!(
-        "{} had arrived, {} merged, {} went on, {} in the journal",
-        sum(|loss| loss.orphans.already_applied),
-        sum(|loss| loss.orphans.merged),
-        sum(|loss| loss.orphans.fast_forwarded),
-        sum(|loss| loss.orphans.journaled)
-    );
-    let wrong: Vec<String> = losses.iter().filter_map(|loss| loss.wrong_counts.clone()).collect();
-    let uncovered = sum(|loss| loss.missing.uncovered);
-    let vanished = sum(|loss| loss.after.missing);
-    Ok(vec![
-        Row::new("the longest time that is reported as cut", reported_s, "s").note(note),
-        Row::never("acknowledged writes missing that the reported cut does not cover", uncovered)
-            .note(losses.iter().filter_map(|loss| loss.missing.example.clone()).collect::<Vec<_>>().join("; ")),
-        Row::never("losses after whose return the counts do not add up", wrong.len() as u64)
-            .note(std::iter::once(counts).chain(wrong).collect::<Vec<_>>().join("; ")),
-        Row::never("acknowledged values neither current nor in the journal after the return", vanished),
-        revived(&losses),
-    ])
-}
-
-fn revived(losses: &[Loss]) -> Row {
-    let revived = losses.iter().map(|loss| loss.missing.revived + loss.after.revived).sum();
-    let destroyed: u64 = losses.iter().map(|loss| loss.destroyed).sum();
-    Row::never("destroyed sessions that came back through loss and return", revived).note(format!("of {destroyed}"))
-}
-
-fn longest(losses: &[Loss], part: fn(&Loss) -> f64) -> anyhow::Result<f64> {
-    losses.iter().map(part).reduce(f64::max).context("no region was lost")
-}
-
-/// How long the parts of a loss took at most.
-fn times(losses: &[Loss]) -> anyhow::Result<String> {
-    let (acting, settled) = (longest(losses, |loss| loss.acting_s)?, longest(losses, |loss| loss.settled_s)?);
-    Ok(format!("at most {acting:.1} s until another acts, {settled:.1} s from the restart until all is settled"))
-}
-
-/// Loses each region in turn, as often as the plan says.
-fn lose_all(plan: &Plan, kind: Kind) -> anyhow::Result<Vec<Loss>> {
-    // All shards have sessions, so that each has a cut of its own.
-    let shards = Spec::default().shards.to_string();
-    let mut world = plan.start(vec![("region.spread", shards)])?;
-    operator::prepare(&world, kind)?;
-    let mut losses = Vec::new();
-    for round in 0..plan.region_losses {
-        let lost = script::lose(plan, &mut world, kind, round);
-        losses.push(lost.with_context(|| format!("loss {} of {}\n{}", round + 1, plan.region_losses, world.tails()))?);
+pub(super) fn scenario(plan: &Plan, ack: Ack) -> Scenario {
+    let setup = Step::new("settings", move |stage| {
+        // Each loss examines its region between the return and the failback.
+        admin::insist(
+            stage.cluster.first().http,
+            "/v1/regions/policy",
+            &serde_json::json!({ "failback": "operator" }),
+        )?;
+        // Reads at home never show a stale replica.
+        configure(&stage.cluster, &[("ack", &format!("{ack:?}").to_lowercase()), ("reads", "home")])
+    });
+    let loss = |round: usize| {
+        let plan = plan.clone();
+        Step::measure(format!("loss {}", round + 1), move |stage| lose(&plan, &mut stage.cluster, ack, round))
+    };
+    Scenario {
+        // All shards have sessions, so that each has a window of its own.
+        cluster: plan.cluster().set("region.spread", Spec::default().shards),
+        setup: vec![setup],
+        steps: (0..plan.region_losses).map(loss).collect(),
+        ..Scenario::default()
     }
-    Ok(losses)
+}
+
+fn lose(plan: &Plan, cluster: &mut Cluster, ack: Ack, round: usize) -> Figures {
+    let (lost, name) = (round % 3, format!("loss{round}"));
+    let others = [(lost + 1) % 3, (lost + 2) % 3];
+    let (http, region) = (cluster.regions()[others[0]].first().http, cluster.regions()[lost].name().to_owned());
+    let load = Load::begin(cluster, lost, name.clone())?;
+    sleep(plan.warm_up);
+    load.wait_written()?;
+    load.lose();
+    if round.is_multiple_of(2) {
+        others.iter().try_for_each(|other| cluster.cut(lost, *other, false))?;
+        sleep(PARTITIONED);
+        if ack == Ack::Local {
+            load.wait_unheard()?;
+        }
+    }
+    Fault::Kill.inject(cluster, lost)?;
+    // The proxies would deliver what they hold once they are healed. A network drops it.
+    others.iter().try_for_each(|other| cluster.break_connections(lost, *other))?;
+    cluster.heal();
+    let killed_ms = now_ms();
+    let failed_over = wait_for_region(cluster, lost, "the failover", |status| {
+        if plan.forces_failovers && status.phase == "serving" {
+            // A refused request is repeated with the next look.
+            let _refused = admin::post(http, "/v1/regions/failover", &FailOver { region: region.clone(), force: true });
+        }
+        status.phase == "open"
+    })?;
+    load.wait_written()?;
+    let histories = load.end()?;
+    let reported = Reported::of(&failed_over, lost, SlotTable::even(Spec::default().shards), killed_ms);
+    let views = read(others.map(|other| &cluster.regions()[other]), &histories)?;
+    let missing = views.iter().map(|found| judge::missing(&histories, found, &reported));
+    let missing: Missing = missing.max_by_key(|missing| missing.count + missing.revived).unwrap_or_default();
+
+    restart(cluster)?;
+    let returned =
+        wait_for_region(cluster, lost, "the reconciliation", |status| status.phase == "returning" && !status.diverged)?;
+    let counts = returned.orphans.context("a region that has returned reports no reconciliation")?;
+    let mut conflicts = Vec::new();
+    // They take a while to reach another region. If they never do, the counts are found wrong.
+    let _in_time = wait_until("the conflict log", PATIENCE, || {
+        conflicts = conflict_log(http).unwrap_or_default();
+        conflicts.retain(|conflict| conflict.home == region && conflict.session.starts_with(&format!("{name}:")));
+        conflicts.len() as u64 == counts.journaled
+    });
+    let wrong_counts = judge::wrong_counts(&histories, &missing, &reported, &counts, &conflicts);
+    // With `ack = geo`, the conflict log excuses nothing.
+    let logged = judge::journaled(if ack == Ack::Geo { &[] } else { &conflicts });
+    let mut after = After::default();
+    let mut audit = |cluster: &Cluster, histories: &[History], logged: &BTreeMap<String, u64>| {
+        read(cluster.regions(), histories)?.iter().for_each(|found| after += judge::after(histories, found, logged));
+        anyhow::Ok(())
+    };
+    audit(cluster, &histories, &logged)?;
+
+    let load = Load::begin(cluster, lost, format!("back{round}"))?;
+    recover(cluster)?;
+    load.wait_written()?;
+    audit(cluster, &load.end()?, &BTreeMap::new())?;
+    audit(cluster, &histories, &logged)?;
+
+    missing.example.iter().chain(&wrong_counts).for_each(|example| tell(&format!("  {example}")));
+    let writes = histories.iter().flat_map(History::writes).filter(|write| write.acknowledged_ms().is_some());
+    let mut figures = vec![Figure::count("acknowledged writes", writes.count() as u64)];
+    figures.extend(match ack {
+        Ack::Geo => vec![Figure::never("missing after the failover", missing.count)],
+        Ack::Local => vec![
+            Figure::count("missing after the failover", missing.count),
+            Figure::new("reported window", missing.reported_ms as f64 / 1e3, "s"),
+            Figure::never("missing outside it", missing.uncovered),
+            Figure::count("in the conflict log", counts.journaled),
+            Figure::never("counts that do not add up", wrong_counts.is_some().into()),
+        ],
+    });
+    figures.push(Figure::never("lost after the return", after.missing));
+    figures.push(Figure::never("undone logouts", missing.revived + after.revived));
+    Ok(figures)
+}
+
+/// The version of each session, in each of these regions.
+fn read<'a>(
+    regions: impl IntoIterator<Item = &'a Region>,
+    histories: &[History],
+) -> anyhow::Result<Vec<Vec<Option<u64>>>> {
+    let versions = |region: &Region, histories: &[History]| -> anyhow::Result<Vec<_>> {
+        let mut client = region.first().connect()?;
+        let version = |value: String| version_of(&value).context(value);
+        histories.iter().map(|history| client.get(&history.id)?.map(version).transpose()).collect()
+    };
+    let parts = histories.chunks(histories.len().div_ceil(READERS));
+    regions.into_iter().map(|region| Ok(in_parallel(parts.clone(), |part| versions(region, part))?.concat())).collect()
+}
+
+/// All of it, with values.
+fn conflict_log(http: SocketAddr) -> anyhow::Result<Vec<Conflict>> {
+    let (mut all, mut list) = (Vec::new(), ListConflicts::default());
+    (list.limit, list.show_ids, list.values) = (Some(1_000), true, true);
+    loop {
+        let page: Conflicts = serde_json::from_str(&admin::post(http, "/v1/regions/conflicts", &list)?)?;
+        all.extend(page.conflicts);
+        list.from = page.next;
+        if list.from.is_none() {
+            return Ok(all);
+        }
+    }
 }
