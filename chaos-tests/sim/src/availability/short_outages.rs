@@ -369,3 +369,33 @@ async fn the_last_node_of_a_region_knows_that_it_has_no_quorum() {
     };
     play_script(Fault::NoQuorum, |scenario| scenario.lasts = Some(seconds(8)), script).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_save_that_a_short_cut_holds_on_its_way_undoes_no_logout() {
+    let script = async |run: &Arc<Run>| {
+        let (cut_off, home) = (run.scenario.victim.region, run.scenario.healthy_region());
+        let user = async |(number, save): (usize, &str)| {
+            let (key, at_home) = (format!("{{{number}}}"), User::at(run, home));
+            at_home.send(&format!("SET {key} old EX 3600")).await;
+            run.until(run.scenario.fault_at + Duration::from_millis(20)).await;
+            let late = async {
+                let traveller = Connection::new(run, cut_off);
+                for command in save.replace("key", &key).split(';') {
+                    drop(traveller.attempt(Operation::Write, Home::In(home), command).await);
+                }
+            };
+            let log_out = async {
+                sleep(Duration::from_millis(200)).await;
+                assert_eq!(at_home.send(&format!("DEL {key}")).await, "1");
+            };
+            futures::join!(late, log_out);
+            at_home.send(&format!("GET {key}")).await
+        };
+        let saves = ["SET key late EX 3600", "MULTI;INCR keyviews;SET key late EX 3600;EXEC"];
+        assert_eq!(join_all(saves.into_iter().enumerate().map(user)).await, ["", ""]);
+    };
+    let configure = |scenario: &mut Scenario| {
+        (scenario.lasts, scenario.delay) = (Some(Duration::from_millis(1_700)), Duration::from_millis(40));
+    };
+    play_script(Fault::RegionPartitioned, configure, script).await;
+}

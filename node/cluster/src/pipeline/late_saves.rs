@@ -17,7 +17,7 @@ use sojourn_storage::env::millis;
 use std::sync::Arc;
 
 /// The format since which commands carry [`Command::based_on`].
-const BASED_ON_SINCE: u8 = 15;
+pub(super) const BASED_ON_SINCE: u8 = 15;
 
 /// The format since which they can say when they began to wait.
 const DELAYED_SINCE: u8 = 14;
@@ -183,7 +183,7 @@ pub(super) fn note_reading_writes(host: &Host, context: &Context, commands: &[Co
 }
 
 /// Whether a key's namespace counts it among its sessions.
-fn is_session(host: &Host, key: &Key) -> bool {
+pub(super) fn is_session(host: &Host, key: &Key) -> bool {
     host.region().namespaces.get(&key.namespace()).is_none_or(|namespace| namespace.policy.is_session(key.id()))
 }
 
@@ -235,6 +235,6 @@ fn note_deletes(caller: &Caller, command: &Command, now: Stamp) -> bool {
     !deleted.is_empty()
 }
 
-fn replica(host: &Host, key: &Key) -> Option<Arc<Sessions>> {
+pub(super) fn replica(host: &Host, key: &Key) -> Option<Arc<Sessions>> {
     host.sessions(host.agreed()?.slots.shard(key.slot()))
 }

@@ -37,8 +37,8 @@ impl RemoteRegions for Primary {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_waiting_save_means_the_session_that_a_prompt_read_has_shown() {
+/// A region whose replica of session 7 is of an earlier one than its primary has.
+async fn behind_primary() -> World {
     let world = World::founded(74, 1).await;
     let (node, policy) = (world.node(1), Policy { consistency: Consistency::Strong, ..Policy::default() });
     node.store
@@ -50,7 +50,24 @@ async fn a_waiting_save_means_the_session_that_a_prompt_read_has_shown() {
     state.apply(now, set(7, 1), &mut Vec::new());
     world.connect(Arc::new(Primary(Mutex::new(state), now)));
     tokio::time::sleep(Duration::from_secs(10)).await;
+    world
+}
 
+#[tokio::test(start_paused = true)]
+async fn a_save_that_has_not_waited_is_applied_once_and_in_order_although_the_replica_is_behind() {
+    let world = behind_primary().await;
+    let pipeline = world.node(1).pipeline().for_caller(Caller::default()).expect("a pipeline");
+    let early = Box::new(|_, outcome| assert_eq!(outcome, Ok(Outcome::Done)));
+    assert_eq!(pipeline.write_reporting(vec![set(7, 2), set(8, 2)], early).await, vec![Ok(Outcome::Done); 2]);
+    assert_eq!(pipeline.write(vec![set(7, 3), set(7, 4)]).await, vec![Ok(Outcome::Done); 2]);
+    let read = pipeline.read_one(None, Query::Get { key: key(7), projection: Projection::Whole }).await;
+    assert_eq!(read.map(stored), Ok(4));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_save_means_the_session_that_a_prompt_read_has_shown() {
+    let world = behind_primary().await;
+    let node = world.node(1);
     let save_after_waiting = async || {
         let caller = Caller::default();
         tokio::time::sleep(Duration::from_millis(1)).await;
