@@ -9,7 +9,8 @@ use super::{
 };
 use crate::{backend::Unavailable, host::Host};
 use sojourn_core::{
-    Command, Key, Op, Outcome, Refusal,
+    Command, Key, Op, Outcome, Refusal, RegionId,
+    control::Phase,
     late_saves::{Basis, Known},
 };
 use std::collections::BTreeMap;
@@ -60,7 +61,7 @@ impl TravellingSaves {
     }
 }
 
-/// The sessions that a connection's command saves, and whose primary is another region.
+/// The live sessions that a connection's command saves, and whose primary is another region.
 fn remote_sessions(host: &Host, context: &Context, command: &Command) -> Vec<Basis> {
     let mut sessions = Vec::new();
     // The shard would answer a repeated request id with its refusal.
@@ -72,14 +73,23 @@ fn remote_sessions(host: &Host, context: &Context, command: &Command) -> Vec<Bas
         deletes |= step.deletes();
         if step.writes_session()
             && let Some(replica) = replica(host, key)
-            && replica.audit(|state| state.home_elsewhere(key)).is_some()
+            && replica.audit(|state| state.home_elsewhere(key)).is_some_and(|home| follows_closely(host, home))
             && is_session(host, key)
             && !caller.has_deleted(key)
             && let Known::Session(session) = replica.known_at(context.sent_after, key)
+            // Only a live session has a deadline.
+            && session.deadline > 0
         {
             // Some clients save by deleting and writing again, so each of their saves replaces the session.
             sessions.push(if deletes { Basis { deadline: 0, ..session } } else { session });
         }
     });
     sessions
+}
+
+/// Whether neither region is failed over. Otherwise the replica may be seconds behind, and caches would often be refused.
+fn follows_closely(host: &Host, home: RegionId) -> bool {
+    host.world().is_none_or(|world| {
+        [host.here(), home].iter().filter_map(|id| world.regions.get(id)).all(|region| region.phase == Phase::Serving)
+    })
 }
