@@ -6,7 +6,7 @@
 
 use super::{
     asking, faults,
-    ledger::{Asked, Told},
+    ledger::{Asked, Ledger, Told},
     refusals,
     workload::{Cell, Nature, Rename, Step, Taste},
     world::{End, World},
@@ -203,26 +203,7 @@ impl Client {
         let Some(running) = self.world.running(node) else { return Told::Nothing("no node there".to_owned()) };
         let commands = commands.to_vec();
         let write = running.spawn(|node| async move { node.store.write(commands).await });
-        let Ok(results) = write.await else { return Told::Unknown };
-        let (mut outcomes, mut refusal) = (Vec::new(), None);
-        for result in results {
-            match result {
-                Ok(outcome) => outcomes.push(outcome),
-                Err(error) => {
-                    self.world.ledger.count(format!("refused: {}", name(&error)));
-                    if refusals::leaves_doubt(&error) {
-                        return Told::Unknown;
-                    }
-                    refusal = Some(error.to_string());
-                }
-            }
-        }
-        match refusal {
-            None => Told::Outcomes(outcomes),
-            Some(why) if outcomes.is_empty() => Told::Nothing(why),
-            // Parts of the batch went to different shards.
-            Some(_) => Told::Unknown,
-        }
+        write.await.map_or(Told::Unknown, |results| told(&self.world.ledger, results))
     }
 
     fn learn(&mut self, command: &Command, outcome: &Outcome) {
@@ -232,6 +213,29 @@ impl Client {
             _ => return,
         };
         self.taste.versions.insert(command.key.clone(), version);
+    }
+}
+
+/// What the results of a batch tell its client. Counts the errors.
+pub fn told(ledger: &Ledger, results: Vec<Result<Outcome, Unavailable>>) -> Told {
+    let (mut outcomes, mut refusal) = (Vec::new(), None);
+    for result in results {
+        match result {
+            Ok(outcome) => outcomes.push(outcome),
+            Err(error) => {
+                ledger.count(format!("refused: {}", name(&error)));
+                if refusals::leaves_doubt(&error) {
+                    return Told::Unknown;
+                }
+                refusal = Some(error.to_string());
+            }
+        }
+    }
+    match refusal {
+        None => Told::Outcomes(outcomes),
+        Some(why) if outcomes.is_empty() => Told::Nothing(why),
+        // Parts of the batch went to different shards.
+        Some(_) => Told::Unknown,
     }
 }
 

@@ -5,6 +5,7 @@ use super::{
     Plan, prove,
     runner::{SimArgs, each, run_seeds},
 };
+use Flag::{Areas, Availability, Losses, Migration};
 use anyhow::bail;
 use std::time::{Duration, Instant};
 
@@ -13,131 +14,35 @@ pub struct Kind {
     /// What it is called in reports and records.
     pub name: &'static str,
     regions: u16,
-    losses: bool,
-    areas: bool,
-    workload: Workload,
+    flags: &'static [Flag],
     /// How many seeds, from 1 on, every change has to pass: at least as many as it takes to play the scenes.
     gate: u64,
     /// How many new seeds a release has to pass. Other runs play the kinds in the same proportions.
     release: u64,
 }
 
+/// The options of `cargo sim` that set a kind apart.
 #[derive(PartialEq, Eq)]
-enum Workload {
-    Sessions,
+enum Flag {
+    Losses,
+    Areas,
     Migration,
     Availability,
 }
 
 const KINDS: [Kind; 12] = [
-    Kind {
-        name: "a region",
-        regions: 1,
-        losses: false,
-        areas: false,
-        workload: Workload::Sessions,
-        gate: 100,
-        release: 20_000,
-    },
-    Kind {
-        name: "three regions",
-        regions: 3,
-        losses: false,
-        areas: false,
-        workload: Workload::Sessions,
-        gate: 56,
-        release: 6_250,
-    },
-    Kind {
-        name: "three regions, some lost",
-        regions: 3,
-        losses: true,
-        areas: false,
-        workload: Workload::Sessions,
-        gate: 130,
-        release: 3_000,
-    },
-    Kind {
-        name: "two regions and a witness",
-        regions: 2,
-        losses: true,
-        areas: false,
-        workload: Workload::Sessions,
-        gate: 8,
-        release: 1_000,
-    },
-    Kind {
-        name: "five regions",
-        regions: 5,
-        losses: false,
-        areas: false,
-        workload: Workload::Sessions,
-        gate: 4,
-        release: 250,
-    },
-    Kind {
-        name: "five regions, some lost",
-        regions: 5,
-        losses: true,
-        areas: false,
-        workload: Workload::Sessions,
-        gate: 6,
-        release: 250,
-    },
-    Kind {
-        name: "three regions in areas",
-        regions: 3,
-        losses: false,
-        areas: true,
-        workload: Workload::Sessions,
-        gate: 16,
-        release: 1_000,
-    },
-    Kind {
-        name: "three regions in areas, some lost",
-        regions: 3,
-        losses: true,
-        areas: true,
-        workload: Workload::Sessions,
-        gate: 12,
-        release: 1_000,
-    },
-    Kind {
-        name: "five regions in areas",
-        regions: 5,
-        losses: false,
-        areas: true,
-        workload: Workload::Sessions,
-        gate: 2,
-        release: 250,
-    },
-    Kind {
-        name: "five regions in areas, some lost",
-        regions: 5,
-        losses: true,
-        areas: true,
-        workload: Workload::Sessions,
-        gate: 2,
-        release: 250,
-    },
-    Kind {
-        name: "three regions, migration, some lost",
-        regions: 3,
-        losses: true,
-        areas: false,
-        workload: Workload::Migration,
-        gate: 6,
-        release: 1_000,
-    },
-    Kind {
-        name: "availability",
-        regions: 3,
-        losses: false,
-        areas: false,
-        workload: Workload::Availability,
-        gate: 20,
-        release: 1_000,
-    },
+    Kind::new("a region", 1, &[], 100, 20_000),
+    Kind::new("three regions", 3, &[], 56, 6_250),
+    Kind::new("three regions, some lost", 3, &[Losses], 130, 3_000),
+    Kind::new("two regions and a witness", 2, &[Losses], 8, 1_000),
+    Kind::new("five regions", 5, &[], 4, 250),
+    Kind::new("five regions, some lost", 5, &[Losses], 6, 250),
+    Kind::new("three regions in areas", 3, &[Areas], 16, 1_000),
+    Kind::new("three regions in areas, some lost", 3, &[Losses, Areas], 12, 1_000),
+    Kind::new("five regions in areas", 5, &[Areas], 2, 250),
+    Kind::new("five regions in areas, some lost", 5, &[Losses, Areas], 2, 250),
+    Kind::new("three regions, migration, some lost", 3, &[Losses, Migration], 6, 1_000),
+    Kind::new("availability", 3, &[Availability], 20, 1_000),
 ];
 
 /// The kind of the run with this number where all are played in turns, and how many of that kind came before it.
@@ -164,13 +69,7 @@ pub fn plan_in_turn(args: &SimArgs, first: u64, number: u64) -> Plan {
 #[allow(clippy::print_stdout)]
 pub fn quick(args: &SimArgs, first: u64, total: Duration) -> anyhow::Result<()> {
     let end = Instant::now() + total;
-    let mut failed = Vec::new();
-    for kind in KINDS {
-        println!("-- {}", kind.name);
-        if let Err(error) = run_seeds(&kind.of(args), 1, kind.gate, None) {
-            failed.push(format!("{}: {error}", kind.name));
-        }
-    }
+    let failed = run_kinds(args, 1, |kind| kind.gate);
     println!("-- new seeds of every kind, from {first} on");
     let (mut runs, mut found) = (0, 0);
     let plan = |number| (Instant::now() < end).then(|| plan_in_turn(args, first, number));
@@ -192,14 +91,7 @@ pub fn quick(args: &SimArgs, first: u64, total: Duration) -> anyhow::Result<()> 
 /// A promise was broken, a fault never came about, or nobody noticed a planted bug.
 #[allow(clippy::print_stdout)]
 pub fn release(args: &SimArgs, first: u64) -> anyhow::Result<()> {
-    let mut failed = Vec::new();
-    for kind in KINDS {
-        println!("-- {}", kind.name);
-        let args = kind.of(args);
-        if let Err(error) = run_seeds(&args, first, kind.release, None) {
-            failed.push(format!("{}: {error}", kind.name));
-        }
-    }
+    let mut failed = run_kinds(args, first, |kind| kind.release);
     println!("-- planted bugs");
     if let Err(error) = prove::all(args, first) {
         failed.push(format!("planted bugs: {error}"));
@@ -207,12 +99,26 @@ pub fn release(args: &SimArgs, first: u64) -> anyhow::Result<()> {
     if failed.is_empty() { Ok(()) } else { bail!("{}", failed.join("; ")) }
 }
 
+/// Runs so many seeds of each kind from `first` on. Returns what failed.
+#[allow(clippy::print_stdout)]
+fn run_kinds(args: &SimArgs, first: u64, seeds: fn(&Kind) -> u64) -> Vec<String> {
+    let failure = |kind: &Kind| {
+        println!("-- {}", kind.name);
+        run_seeds(&kind.of(args), first, seeds(kind), None).err().map(|error| format!("{}: {error}", kind.name))
+    };
+    KINDS.iter().filter_map(failure).collect()
+}
+
 impl Kind {
+    const fn new(name: &'static str, regions: u16, flags: &'static [Flag], gate: u64, release: u64) -> Self {
+        Self { name, regions, flags, gate, release }
+    }
+
     /// The same options for worlds of this kind.
     fn of(&self, args: &SimArgs) -> SimArgs {
-        args.of_world(self.regions, self.losses, self.areas, args.seconds)
-            .with_migration(self.workload == Workload::Migration)
-            .with_availability(self.workload == Workload::Availability)
+        let [losses, areas, migration, availability] =
+            [Losses, Areas, Migration, Availability].map(|flag| self.flags.contains(&flag));
+        SimArgs { regions: self.regions, losses, areas, migration, availability, ..args.clone() }
     }
 }
 
@@ -220,6 +126,7 @@ impl Kind {
 mod tests {
     use super::*;
     use crate::scene::{SCENES, Scene};
+    use clap::Parser;
 
     /// Those that everyday runs do not play, or so rarely that they are left to longer ones.
     const LEFT_OUT: [Scene; 2] = [Scene::LargeAnswers, Scene::TwoRegions];
@@ -235,28 +142,7 @@ mod tests {
 
     #[test]
     fn seeds_that_every_change_has_to_pass_play_the_scenes() {
-        let played_in = |kind: &Kind, seed| {
-            let (faults, nodes, print) = (Duration::from_secs(8), 3, false);
-            let (regions, losses, areas, plant, stress) = (kind.regions, kind.losses, kind.areas, None, None);
-            Plan {
-                availability: kind.workload == Workload::Availability,
-                forecasts: false,
-                fault: None,
-                seed,
-                nodes,
-                regions,
-                faults,
-                losses,
-                areas,
-                consistency: None,
-                race: None,
-                migrates: kind.workload == Workload::Migration,
-                plant,
-                stress,
-                print,
-            }
-            .scene()
-        };
+        let played_in = |kind: &Kind, seed| kind.of(&SimArgs::parse_from(["sim"])).plan(seed, None, None).scene();
         let played: Vec<Scene> =
             KINDS.iter().flat_map(|kind| (1..=kind.gate).filter_map(move |seed| played_in(kind, seed))).collect();
         for (_, scene, _) in SCENES {

@@ -308,6 +308,6 @@ fn transfer(world: &Arc<World>, machine: usize, rng: &mut StdRng) {
     let target = world.machines[rng.random_range(0..world.machines.len())].id;
     for group in world.shards().map(GroupName::Shard).chain([GroupName::System]) {
         // It may well fail: the target may be down.
-        drop(running.clone().spawn(|node| async move { node.operator.transfer_leader(group, target).await }));
+        drop(running.clone().transfer_leader(group, target));
     }
 }

@@ -52,9 +52,9 @@ use oracles::Findings;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use seat::Seat;
 use sojourn_storage::env::tasks;
-use std::{cell::RefCell, fmt, time::Duration};
+use std::{cell::RefCell, fmt, sync::Arc, time::Duration};
 use tokio::sync::watch;
-use world::End;
+use world::{End, World};
 
 /// Clients of a run, by what they are there for.
 const CLIENTS: [(Part, u64); 4] = [(Part::Both, 6), (Part::Reader, 2), (Part::Repeater, 2), (Part::Traveller, 2)];
@@ -83,6 +83,16 @@ impl Report {
             let violations = [std::mem::take(&mut book.violations), found].concat();
             Self { plan: plan.clone(), violations, coverage, trace: book.trace.sum(), lasted }
         })
+    }
+
+    /// What the ledgers of a run and of its sites have. Ends their nodes.
+    fn of_sites(plan: &Plan, ledger: &Ledger, sites: &[Arc<World>]) -> Self {
+        let mut report = Self::of(plan, ledger, Findings::default());
+        for site in sites {
+            site.ledger.with(|book| report.violations.append(&mut book.violations));
+            site.end_all(End::Process);
+        }
+        report
     }
 }
 

@@ -3,7 +3,7 @@
 
 use super::{
     faults::restart,
-    world::{End, Running, SHARDS, Standing, World},
+    world::{Running, SHARDS, Standing, World},
     zones,
 };
 use rand::{Rng, rngs::StdRng};
@@ -125,10 +125,7 @@ impl Wish {
 async fn grant(world: &Arc<World>, wish: Wish, rng: &mut StdRng) -> Result<(), String> {
     match wish {
         Wish::Join => join(world)?,
-        Wish::Kill(number) => {
-            world.set_standing(number, Standing::Held);
-            world.end(number, End::Power);
-        }
+        Wish::Kill(number) => world.hold(number),
         _asked_of_a_node => {
             let number = rng.random_range(0..world.machines.len());
             let Some(running) = world.running(number) else { return Err(format!("node {number} is down")) };
@@ -178,10 +175,7 @@ async fn ask(world: &World, running: Running, wish: Wish, rng: &mut StdRng) -> R
             let (removed, force) = (id(number), matches!(wish, Wish::RemoveDead(_)));
             running.spawn(|node| async move { node.operator.remove_node(removed, force).await })
         }
-        Wish::Lead(number) => {
-            let to = id(number);
-            running.spawn(|node| async move { node.operator.transfer_leader(group, to).await })
-        }
+        Wish::Lead(number) => running.transfer_leader(group, id(number)),
         Wish::Slot(slot) => {
             let from = running.node.store.region().slots.shard(slot);
             let to = ShardId((from.0 + rng.random_range(1..SHARDS)) % SHARDS);

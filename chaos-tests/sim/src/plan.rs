@@ -175,6 +175,11 @@ impl Plan {
         self.regions == 2 && self.losses && self.is_unscripted() && self.draws("witness", 4, 5)
     }
 
+    /// How many regions there are, with the witness.
+    pub fn sites(&self) -> usize {
+        usize::from(self.regions) + usize::from(self.has_witness())
+    }
+
     /// Whether the operator does nothing but move slots.
     pub fn moves_slots(&self) -> bool {
         self.stress == Some("both-owners-after-adopt")
@@ -280,8 +285,7 @@ impl Plan {
 
     /// Whether hashes are so large that they are replicated as edits, and travel in pages and fragments of a few KiB.
     pub fn has_large_sessions(&self) -> bool {
-        let is_everyday = self.plant.is_none() && self.stress.is_none() && self.scene().is_none();
-        self.regions > 1 && !self.availability && is_everyday && self.draws("large sessions", 1, 3)
+        self.regions > 1 && self.is_unscripted() && self.draws("large sessions", 1, 3)
     }
 
     /// How many old stores a migration has. If several, the first regions have one each.
@@ -339,30 +343,14 @@ impl Plan {
 impl fmt::Display for Plan {
     /// The command that repeats the run.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            seed,
-            nodes,
-            regions,
-            faults,
-            losses,
-            areas,
-            consistency,
-            race,
-            migrates,
-            plant,
-            stress,
-            print: _,
-            availability,
-            forecasts,
-            fault,
-        } = self;
+        let Self { seed, nodes, regions, faults, losses, areas, consistency, race, migrates, plant, stress, .. } = self;
         write!(f, "cargo sim --seed {seed} ")?;
-        if *forecasts {
+        if self.forecasts {
             return f.write_str("--forecasts");
         }
-        if *availability {
+        if self.availability {
             f.write_str("--availability")?;
-            fault.map_or(Ok(()), |fault| write!(f, " --fault {fault}"))?;
+            self.fault.map_or(Ok(()), |fault| write!(f, " --fault {fault}"))?;
             return plant.map_or(Ok(()), |plant| write!(f, " --plant {plant}"));
         }
         match regions {

@@ -3,7 +3,7 @@
 
 use super::{
     Report,
-    bugs::{BUGS, Search},
+    bugs::{ANY, BUGS, Search},
     runner::{SimArgs, one},
     scene::Stage,
 };
@@ -17,30 +17,6 @@ use std::{
 
 /// Seeds after which a search fails. A bug that one seed in twenty exposes survives them in one search out of 28 000.
 const SEEDS_MAX: u64 = 200;
-
-/// Bugs that make replicas look different, which some oracles see at once, and the oracles that see what they do to clients:
-/// one of these has to notice.
-const HARM: [(&str, &[&str]); 19] = [
-    ("forget-requests-at-snapshot", &["retries", "search"]),
-    ("acknowledge-before-sync", &["acknowledged"]),
-    ("cursor-apart-from-data", &["converged"]),
-    ("page-drops-beyond-its-span", &["converged"]),
-    ("pieces-in-any-order", &["converged", "counters"]),
-    ("turned-slots-stand", &["converged"]),
-    ("tombstones-by-window", &["converged", "destroyed"]),
-    ("revokes-by-wall-clock", &["revoked"]),
-    ("lease-from-receipt", &["acting"]),
-    ("skips-old-lease", &["acting"]),
-    ("geo-opens-without-quorum", &["acknowledged", "counters", "seen"]),
-    ("fences-by-term-alone", &["acknowledged", "counters", "seen"]),
-    ("other-ways-revive", &["ended"]),
-    ("destroy-misses-departures", &["ended"]),
-    ("answers-share-room", &["retries", "search"]),
-    ("time-jumps-ahead", &["jumps"]),
-    ("tombstones-by-deadline", &["destroyed"]),
-    ("missed-failbacks-unnoticed", &["seen"]),
-    ("copies-go-abroad", &["residency"]),
-];
 
 /// Searches for every bug, or for that of `--plant`. A catch counts only if the same seed passes without the bug.
 ///
@@ -57,7 +33,7 @@ pub fn all(args: &SimArgs, first: u64) -> anyhow::Result<()> {
 /// # Errors
 /// A bug was not caught.
 pub fn quick(args: &SimArgs, first: u64) -> anyhow::Result<()> {
-    let bugs = BUGS.into_iter().filter(|(_, _, search, _)| *search == Search::Quick);
+    let bugs = BUGS.into_iter().filter(|(_, _, search, ..)| *search == Search::Quick);
     search_each(args, &Vec::from_iter(bugs.map(|(name, stage, ..)| (name, stage))), first, false)
 }
 
@@ -100,8 +76,9 @@ fn search(
     first: u64,
     has_control: bool,
 ) -> anyhow::Result<Option<Report>> {
-    let (regions, fault_seconds) = if stage == Stage::Region { (1, 6) } else { (3, 3) };
-    let args = args.of_world(regions, stage == Stage::Losses, stage == Stage::Areas, fault_seconds);
+    let (regions, seconds) = if stage == Stage::Region { (1, 6) } else { (3, 3) };
+    let args =
+        SimArgs { regions, losses: stage == Stage::Losses, areas: stage == Stage::Areas, seconds, ..args.clone() };
     for seed in first..first + SEEDS_MAX {
         let report = one(&args, args.plan(seed, Some(plant), Some(plant)))?;
         if !is_caught(&report) {
@@ -118,8 +95,8 @@ fn search(
 
 /// Whether a run showed what its planted bug does to clients.
 pub(super) fn is_caught(report: &Report) -> bool {
-    let harm = HARM.into_iter().find(|(of, _)| Some(*of) == report.plan.plant).map(|(_, oracles)| oracles);
-    noticed_by(report).iter().any(|oracle| harm.is_none_or(|oracles| oracles.contains(oracle)))
+    let harm = BUGS.into_iter().find(|(of, ..)| Some(*of) == report.plan.plant).map_or(ANY, |(.., harm, _)| harm);
+    noticed_by(report).iter().any(|oracle| harm == ANY || harm.contains(oracle))
 }
 
 /// The oracles that noticed something.

@@ -31,42 +31,43 @@ const QUICK_SECONDS: u64 = 600;
 /// The most regions of a world under simulation.
 const REGIONS_MAX: u16 = 5;
 
-/// Options of `chaos-tests sim`.
-#[derive(Clone, Debug, clap::Args)]
+/// Runs one or more regions in virtual time, with faults drawn from seeds.
+#[derive(Clone, Debug, clap::Parser)]
+#[command(bin_name = "cargo sim")]
 pub struct SimArgs {
     /// How many seeds to run.
     #[arg(long, default_value_t = 20)]
-    seeds: u64,
+    pub(super) seeds: u64,
     /// The first of them.
     #[arg(long, default_value_t = 1)]
-    first_seed: u64,
+    pub(super) first_seed: u64,
     /// Runs this seed only.
     #[arg(long)]
-    seed: Option<u64>,
+    pub(super) seed: Option<u64>,
     /// Plants a bug; `--prove` lists them.
     #[arg(long)]
-    plant: Option<String>,
+    pub(super) plant: Option<String>,
     /// Prefers the faults that could bring out this bug, without planting it.
     #[arg(long)]
-    stress: Option<String>,
+    pub(super) stress: Option<String>,
     /// Plays new seeds of every kind of world at low priority, and keeps in `--directory` what was played and what broke.
     #[arg(long)]
-    soak: bool,
+    pub(super) soak: bool,
     /// For how long a soak goes on.
     #[arg(long, default_value_t = 8.0, requires = "soak")]
-    hours: f64,
+    pub(super) hours: f64,
     /// Where a soak keeps its records.
     #[arg(long, default_value = ".data/soak", requires = "soak")]
-    directory: PathBuf,
+    pub(super) directory: PathBuf,
     /// Ends as soon as the process has more memory, and names the seeds that were played then.
     #[arg(long, default_value_t = 4_096)]
-    memory_mib_max: u64,
+    pub(super) memory_mib_max: u64,
     /// Begins nothing new after so many seconds of real time, and says what was left out.
     #[arg(long)]
-    budget_seconds: Option<u64>,
+    pub(super) budget_seconds: Option<u64>,
     /// Nodes of a region that is alone, 3 or 5; by default 5 for every eighth seed.
     #[arg(long)]
-    nodes: Option<u64>,
+    pub(super) nodes: Option<u64>,
     /// Regions of the world: 1 to 5.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=i64::from(REGIONS_MAX)))]
     pub(super) regions: u16,
@@ -78,10 +79,10 @@ pub struct SimArgs {
     pub(super) areas: bool,
     /// The consistency: strong, bounded or local. By default each seed draws one.
     #[arg(long, requires = "regions", value_parser = consistency)]
-    consistency: Option<Consistency>,
+    pub(super) consistency: Option<Consistency>,
     /// Whether Redis clients of all regions race on a few keys, in runs that can check them. By default each seed draws that.
     #[arg(long, requires = "regions")]
-    race: Option<bool>,
+    pub(super) race: Option<bool>,
     /// Migrates a namespace from a simulated store and back, while users in all regions log in, save and log out.
     #[arg(long, requires = "regions", conflicts_with_all = ["race", "areas"])]
     pub(super) migration: bool,
@@ -90,35 +91,35 @@ pub struct SimArgs {
     pub(super) availability: bool,
     /// Checks forecasts in one to three regions: predicts the outcome of a loss, injects it, and compares.
     #[arg(long, conflicts_with_all = ["availability", "regions", "losses", "nodes", "stress", "seconds", "plant", "prove"])]
-    forecasts: bool,
+    pub(super) forecasts: bool,
     /// The fault of availability runs. By default each seed draws one.
     #[arg(long, requires = "availability")]
-    fault: Option<availability::Fault>,
+    pub(super) fault: Option<availability::Fault>,
     /// How long faults go on in each run, in seconds of virtual time.
     #[arg(long, default_value_t = 8)]
     pub(super) seconds: u64,
     /// Prints every event of the run.
     #[arg(long)]
-    trace: bool,
+    pub(super) trace: bool,
     /// Prints what the nodes log among these events, such as `info` or `openraft=debug`.
     #[arg(long, requires_all = ["seed", "trace"])]
-    log: Option<String>,
+    pub(super) log: Option<String>,
     /// Plants every bug in turn, or the one given, and tries seeds from `--first-seed` on until an oracle catches it.
     #[arg(long)]
-    prove: bool,
+    pub(super) prove: bool,
     /// Runs the seeds of every kind of world that a change has to pass, and new ones from `--first-seed` on until
     /// `--budget-seconds` (600 unless said) are over.
     #[arg(long)]
-    quick_run: bool,
+    pub(super) quick_run: bool,
     /// Runs thousands of seeds of every kind of world from `--first-seed` on, and has every planted bug noticed.
     #[arg(long)]
-    release_run: bool,
+    pub(super) release_run: bool,
     /// As `--prove`, for the bugs that most seeds expose quickly.
     #[arg(long, conflicts_with_all = ["prove", "plant"])]
-    prove_quick: bool,
+    pub(super) prove_quick: bool,
     /// Seeds that run at a time.
     #[arg(long, default_value_t = 2)]
-    threads: usize,
+    pub(super) threads: usize,
 }
 
 impl SimArgs {
@@ -169,22 +170,6 @@ impl SimArgs {
     /// Seeds that run at a time.
     pub(super) fn threads(&self) -> usize {
         self.threads.max(1)
-    }
-
-    /// The same for worlds of so many regions, some of which are lost if `losses`, in `areas` or not, and faults that go on for
-    /// `seconds`.
-    pub(super) fn of_world(&self, regions: u16, losses: bool, areas: bool, seconds: u64) -> Self {
-        Self { regions, losses, areas, seconds, ..self.clone() }
-    }
-
-    /// The same with or without a namespace that is migrated.
-    pub(super) fn with_migration(self, migration: bool) -> Self {
-        Self { migration, ..self }
-    }
-
-    /// The same with or without the availability oracle and its workload.
-    pub(super) fn with_availability(self, availability: bool) -> Self {
-        Self { availability, ..self }
     }
 
     /// Whether anything new may begin in a run that began at `started`.

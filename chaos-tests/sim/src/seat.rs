@@ -14,12 +14,33 @@ use sojourn_consensus::peers::{
 };
 use sojourn_core::{
     NodeId, RegionId,
+    control::{Admitted, ControlCommand, FailoverMode},
+    lease::LEASE_MS_DEFAULT,
     minted_ids::MintKey,
+    policy::Consistency,
     region::{Addresses, Member},
 };
 use sojourn_migrate::{Migrations, SessionMover, SimulatedStores};
 use sojourn_storage::env::{Env, Life, tasks};
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
+
+/// Names of regions, in the order of their numbers.
+pub const NAMES: [&str; 5] = ["na", "eu", "apac", "sa", "af"];
+
+/// The key by which all regions know minted ids.
+pub const MINT_KEY: [u8; 32] = [7; 32];
+
+/// The settings of a new cluster.
+pub const FOUNDING: ControlOptions = ControlOptions {
+    failover: FailoverMode::Automatic,
+    lease_ms: LEASE_MS_DEFAULT,
+    automatic_failback: true,
+    rehoming: false,
+    consistency: Consistency::Strong,
+};
+
+/// The contract assumes links that are not congested. Most frames are tiny, and relays multiply them after a jump in delay.
+const WINDOW_FRAMES: usize = 1_024;
 
 /// How often regions find out which tombstones are known everywhere, in virtual time.
 const SWEEP_EVERY: Duration = Duration::from_millis(700);
@@ -42,18 +63,16 @@ pub struct Seat {
     pub abroad: Option<Arc<Abroad>>,
 }
 
-/// The other regions of a region.
+/// What the regions of a cluster share.
 pub struct Abroad {
     /// The network between regions: nodes are known there by [`RemoteRoster::number`].
     pub network: SimulatedNetwork,
     /// What went over it when.
     pub contacts: Contacts,
-    /// What the configuration tells of them.
-    pub neighbours: BTreeMap<RegionId, Neighbour>,
+    /// How many nodes each region has.
+    pub sizes: Vec<u64>,
     /// How much streams carry at a time.
     pub bounds: StreamBounds,
-    /// By which all regions know ids.
-    pub mint_key: MintKey,
     /// What the world is founded with.
     pub founding: ControlOptions,
     /// The stores from which a namespace is migrated, if one is.
@@ -64,10 +83,35 @@ pub struct Abroad {
     pub has_large_log: bool,
 }
 
+impl Abroad {
+    /// Regions of these sizes that run as in production.
+    pub fn new(sizes: Vec<u64>, founding: ControlOptions) -> Self {
+        // A batch has to fit into a segment of the simulation's small log.
+        let mut bounds = StreamBounds::default();
+        bounds.batch.bytes_max = 32 << 10;
+        let (network, contacts) = (SimulatedNetwork::with_window(WINDOW_FRAMES), Contacts::start());
+        Self {
+            network,
+            contacts,
+            sizes,
+            bounds,
+            founding,
+            old_stores: None,
+            has_default_intervals: true,
+            has_large_log: false,
+        }
+    }
+
+    /// The seat of a region. The number after the last one is that of a witness, which has one node.
+    pub fn seat(self: &Arc<Self>, site: usize, shards: u32) -> Seat {
+        let (nodes, abroad) =
+            (self.sizes.get(site).copied().unwrap_or(1), (self.sizes.len() > 1).then(|| self.clone()));
+        Seat { region: RegionId(site as u16), name: NAMES[site].to_owned(), nodes, shards, abroad }
+    }
+}
+
 /// What a node has of the other regions, as long as it lives.
 pub struct Joined {
-    /// What it knows of them: as long as this lives they are followed.
-
     /// Its part in what all regions agree on.
     pub control: Control,
     /// Its part in a migration.
@@ -102,9 +146,16 @@ impl Seat {
         Member { id: node, name, addresses, draining: false, disk: Some(u128::from(node.0)) }
     }
 
+    /// What `region add --witness` proposes for this site.
+    pub fn admission_as_witness(&self) -> ControlCommand {
+        let entrances = [self.addresses(NodeId(1)).peers].into();
+        let admitted = Admitted { name: self.name.clone(), entrances, is_witness: true };
+        ControlCommand::Admit { region: self.region, admitted }
+    }
+
     /// See [`RemoteRegions::mint_key`].
     pub fn mint_key(&self) -> Option<MintKey> {
-        self.abroad.as_ref().map(|abroad| abroad.mint_key.clone())
+        self.abroad.as_ref().map(|_| MintKey::new(MINT_KEY))
     }
 
     /// The gate of a node that starts; `questions` answers those that come over the same network.
@@ -112,7 +163,12 @@ impl Seat {
         let abroad = self.abroad.as_ref()?;
         let number = RemoteRoster::number(self.region, node);
         let network = abroad.network.node(number);
-        let gate = WorldConnector::over(env, abroad.neighbours.clone(), abroad.bounds, |_| Arc::new(network));
+        let others = (0..).map(RegionId).zip(&abroad.sizes).filter(|(region, _)| *region != self.region);
+        let neighbours = others.map(|(region, nodes)| {
+            let entrances = (1..=*nodes).map(|node| RemoteRoster::number(region, NodeId(node)).0.to_string()).collect();
+            (region, Neighbour { name: NAMES[usize::from(region.0)].to_owned(), entrances })
+        });
+        let gate = WorldConnector::over(env, neighbours.collect(), abroad.bounds, |_| Arc::new(network));
         let gate = if abroad.has_default_intervals {
             gate
         } else {

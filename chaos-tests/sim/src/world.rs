@@ -13,16 +13,23 @@ use super::{
 use parking_lot::Mutex;
 use rand::{Rng, rngs::StdRng};
 use sojourn_cluster::{
+    admin::{
+        AdminError,
+        session_move::{Moved, NotMoved},
+    },
     backend::{Backend, Unavailable},
     control::{Control, NotAgreed},
     host::{Ended, NodeOptions},
     node::RegionNode,
     status::GroupName,
 };
-use sojourn_consensus::peers::RpcOptions;
-use sojourn_consensus::{peers::simulated::SimulatedNetwork, raft::GroupOptions, shard::ProposerOptions};
+use sojourn_consensus::{
+    peers::{RpcOptions, simulated::SimulatedNetwork},
+    raft::GroupOptions,
+    shard::ProposerOptions,
+};
 use sojourn_core::{
-    Answer, Command, NodeId, Outcome, Query, RegionId, ShardId, SlotTable,
+    Answer, Command, Key, NodeId, Outcome, Query, RegionId, ShardId, SlotTable,
     control::{ControlCommand, ControlOutcome, ControlState},
     region::RegionState,
 };
@@ -139,6 +146,16 @@ impl Running {
     /// Has it read.
     pub fn read(&self, query: Query) -> JoinHandle<Result<Answer, Unavailable>> {
         self.clone().spawn(|node| async move { node.store.read_one(None, query).await })
+    }
+
+    /// Asks it to have a group led by this node.
+    pub fn transfer_leader(self, group: GroupName, to: NodeId) -> JoinHandle<Result<(), AdminError>> {
+        self.spawn(|node| async move { node.operator.transfer_leader(group, to).await })
+    }
+
+    /// Asks it to give a session another home in its area.
+    pub fn move_session(self, key: Key, to: RegionId) -> JoinHandle<Result<Moved, NotMoved>> {
+        self.spawn(|node| async move { node.operator.move_session(key, to, false).await })
     }
 
     /// Has all regions agree on a change; none if nobody answers.
@@ -328,6 +345,12 @@ impl World {
     /// Says from now on whether a machine may run.
     pub fn set_standing(&self, number: usize, standing: Standing) {
         self.machines[number].state.lock().standing = standing;
+    }
+
+    /// Cuts the power of a machine, and keeps it down.
+    pub fn hold(&self, number: usize) {
+        self.set_standing(number, Standing::Held);
+        self.end(number, End::Power);
     }
 
     /// Sets whether the nodes that start from now on form a single-region cluster.

@@ -8,8 +8,8 @@ use crate::{
     Plan,
     clock::Suspended,
     faults,
-    regions::contacts::Contacts,
-    seat::{Abroad, Seat},
+    scenes::redis,
+    seat::{Abroad, FOUNDING},
     world::{End, Running, World},
 };
 use parking_lot::Mutex;
@@ -17,8 +17,6 @@ use rand::rngs::StdRng;
 use sojourn_cluster::{
     backend::{Backend, pauses},
     control::ControlOptions,
-    replication::StreamBounds,
-    rpc::directory::Neighbour,
 };
 use sojourn_consensus::peers::{
     RemoteRoster,
@@ -27,28 +25,16 @@ use sojourn_consensus::peers::{
 use sojourn_core::{
     NamespaceId, NodeId, RegionId,
     control::{ControlCommand, FailoverMode},
-    minted_ids::MintKey,
     policy::Policy,
     region::{RegionCommand, RegionOutcome},
 };
-use sojourn_resp::{RespOptions, Server};
+use sojourn_resp::Server;
 use sojourn_storage::env::{Life, millis};
-use std::{
-    collections::BTreeMap,
-    net::{IpAddr, Ipv4Addr, SocketAddr},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{io::DuplexStream, time::sleep};
 
 /// How much longer than the delay a frame may take.
 pub const JITTER: Duration = Duration::from_millis(2);
-
-/// The contract assumes links that are not congested. Most frames are tiny, and relays multiply them after a jump in delay.
-const WINDOW_FRAMES: usize = 1_024;
-
-/// Never bound: connections are in memory.
-const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 6_379);
 
 pub struct Cluster {
     pub regions: Vec<Arc<World>>,
@@ -84,41 +70,14 @@ async fn detect_pauses(pauses: Arc<pauses::Pauses>) {
 
 impl Cluster {
     pub fn start(plan: &Plan, scenario: &Scenario, rng: &mut StdRng) -> Self {
-        let (wan, consistency) = (SimulatedNetwork::with_window(WINDOW_FRAMES), scenario.consistency);
         let lease_ms = millis(if scenario.fault == Fault::ShorterLease { LONG_LEASE } else { scenario.lease });
-        // A batch has to fit into a segment of the simulation's small log.
-        let mut bounds = StreamBounds::default();
-        bounds.batch.bytes_max = 32 << 10;
-        let neighbour = |region: usize| {
-            let entrances = Node::all_in(region).map(|node| node.id().0.to_string()).collect();
-            (RegionId(region as u16), Neighbour { name: REGIONS[region].to_owned(), entrances })
-        };
-        let regions = REGIONS.into_iter().enumerate().map(|(region, name)| {
-            let abroad = Abroad {
-                network: wan.clone(),
-                contacts: Contacts::start(),
-                neighbours: (0..REGIONS.len()).filter(|other| *other != region).map(neighbour).collect(),
-                bounds,
-                mint_key: MintKey::new([7; 32]),
-                founding: ControlOptions {
-                    failover: FailoverMode::Automatic,
-                    lease_ms,
-                    automatic_failback: true,
-                    rehoming: scenario.is_rehoming,
-                    consistency,
-                },
-                old_stores: None,
-                has_default_intervals: true,
-                has_large_log: matches!(scenario.fault, Fault::Congestion | Fault::StalledDisks | Fault::SlowDisks),
-            };
-            let seat = Seat {
-                region: RegionId(region as u16),
-                name: name.to_owned(),
-                nodes: NODES_PER_REGION as u64,
-                shards: scenario.shards,
-                abroad: Some(Arc::new(abroad)),
-            };
-            let world = faults::set_up(plan, seat, Suspended::default(), rng);
+        let founding =
+            ControlOptions { lease_ms, rehoming: scenario.is_rehoming, consistency: scenario.consistency, ..FOUNDING };
+        let has_large_log = matches!(scenario.fault, Fault::Congestion | Fault::StalledDisks | Fault::SlowDisks);
+        let abroad = Abroad::new(vec![NODES_PER_REGION as u64; REGIONS.len()], founding);
+        let (wan, abroad) = (abroad.network.clone(), Arc::new(Abroad { has_large_log, ..abroad }));
+        let regions = (0..REGIONS.len()).map(|region| {
+            let world = faults::set_up(plan, abroad.seat(region, scenario.shards), Suspended::default(), rng);
             faults::calm(&world);
             if !scenario.has_grown {
                 faults::switch_on(&world, 50, rng);
@@ -153,7 +112,7 @@ impl Cluster {
         // Nodes without clients run the scripts of other regions.
         for (node, running) in Node::all().filter_map(|node| Some((node, self.running(node)?))) {
             servers.entry(node).or_insert_with(|| {
-                let server = Server::new(Arc::new(running.node.pipeline()), RespOptions::default(), ADDRESS);
+                let server = redis::endpoint(&running);
                 drop(running.life.spawn(detect_pauses(server.pauses.clone())));
                 if self.has_users {
                     drop(running.clone().spawn(|node| async move { node.start_codec_tasks() }));
@@ -161,12 +120,7 @@ impl Cluster {
                 (running.life, server)
             });
         }
-        let (life, server) = servers.get(&node)?;
-        // Large enough that a client never waits to send.
-        let (ours, theirs) = tokio::io::duplex(1 << 20);
-        let (client, serving) = server.connect(theirs, ADDRESS, None);
-        client.runs_in(life.spawn(serving).abort_handle());
-        Some(ours)
+        servers.get(&node).map(|(life, server)| redis::open(server, life))
     }
 
     /// Waits until all nodes vote and have the scenario's settings. Returns the control group's leader.

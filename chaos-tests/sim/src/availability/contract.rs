@@ -286,20 +286,10 @@ mod tests {
             is_ack_geo: false,
             delay: Duration::from_millis(80),
             shards: 1,
-            fault,
             fault_at: seconds(10),
             heals: false,
-            lasts: None,
-            hits_control_leader: false,
-            far_region: None,
-            lease: seconds(3),
-            is_rehoming: false,
-            logins: None,
-            has_grown: false,
-            has_planned_failover: false,
-            second_fault_at: None,
             victim: Node { region: 1, machine: 0 },
-            control_leader: Node::default(),
+            ..Scenario::draw(Some(fault), &mut rand::SeedableRng::seed_from_u64(1))
         }
     }
 

@@ -29,7 +29,7 @@ mod workload;
 
 pub use scenario::Fault;
 
-use crate::{Plan, Report, ledger::Ledger, oracles::Findings};
+use crate::{Plan, Report, ledger::Ledger};
 use cluster::Cluster;
 use finding::Symptom;
 use parking_lot::Mutex;
@@ -123,10 +123,5 @@ async fn play_with(
     } else {
         ledger.violation("progress", format!("the cluster is not ready after {READY_WITHIN:?} ({scenario})"));
     }
-    let mut report = Report::of(plan, &ledger, Findings::default());
-    for region in regions {
-        region.ledger.with(|book| report.violations.append(&mut book.violations));
-        region.end_all(crate::world::End::Process);
-    }
-    report
+    Report::of_sites(plan, &ledger, &regions)
 }

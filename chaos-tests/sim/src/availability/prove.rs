@@ -2,7 +2,7 @@
 
 use super::Fault;
 use crate::{
-    Plan, Report,
+    Plan,
     runner::{SimArgs, each},
 };
 use anyhow::Context;
@@ -22,27 +22,16 @@ const SEEDS_MAX: u64 = 100;
 #[allow(clippy::print_stdout)]
 pub fn run(args: &SimArgs, first_seed: u64) -> anyhow::Result<()> {
     for (name, _, fault, finding) in PLANTED {
-        let is_found = |report: &Report| report.violations.iter().any(|found| found.what.starts_with(finding));
-        let report = search(args, first_seed, (fault, Some(name)), is_found)?;
+        let plan = |number| {
+            (number < SEEDS_MAX)
+                .then(|| Plan { fault: Some(fault), ..args.plan(first_seed + number, Some(name), None) })
+        };
+        let mut report = None;
+        each(args, plan, |next| {
+            report = next.violations.iter().any(|found| found.what.starts_with(finding)).then_some(next);
+            report.is_none()
+        })?;
         println!("planted {name}: found by {}", report.with_context(|| format!("{name} was not noticed"))?.plan);
     }
     Ok(())
-}
-
-/// The first report that `is_wanted`.
-fn search(
-    args: &SimArgs,
-    first_seed: u64,
-    (fault, plant): (Fault, Option<&'static str>),
-    mut is_wanted: impl FnMut(&Report) -> bool,
-) -> anyhow::Result<Option<Report>> {
-    let plan = |number| {
-        (number < SEEDS_MAX).then(|| Plan { fault: Some(fault), ..args.plan(first_seed + number, plant, None) })
-    };
-    let mut found = None;
-    each(args, plan, |report| {
-        found = is_wanted(&report).then_some(report);
-        found.is_none()
-    })?;
-    Ok(found)
 }

@@ -4,8 +4,8 @@ use crate::{
     Plan,
     clock::Suspended,
     faults,
-    regions::contacts::Contacts,
-    seat::{Abroad, Seat},
+    scenes::redis::Redis,
+    seat::{Abroad, FOUNDING, NAMES},
     world::{End, Running, World},
 };
 use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
@@ -13,8 +13,6 @@ use sojourn_admin::api::Regions;
 use sojourn_cluster::{
     backend::Backend,
     control::{ControlOptions, View},
-    replication::StreamBounds,
-    rpc::directory::Neighbour,
 };
 use sojourn_consensus::peers::{
     RemoteRoster,
@@ -22,27 +20,12 @@ use sojourn_consensus::peers::{
 };
 use sojourn_core::{
     NodeId, RegionId,
-    control::{Admitted, ControlCommand, ControlState, FailoverMode, sample_world},
+    control::{ControlCommand, ControlState, FailoverMode, sample_world},
     forecast::{Cluster, Event, Group, Node},
-    lease::LEASE_MS_DEFAULT,
-    minted_ids::MintKey,
     placement::GroupName,
-    policy::Consistency,
 };
-use sojourn_resp::{RespOptions, Server};
-use std::{
-    collections::BTreeSet,
-    fmt,
-    net::{Ipv4Addr, SocketAddr},
-    sync::Arc,
-    time::Duration,
-};
-use tokio::{
-    io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
-    time::{sleep, timeout},
-};
-
-const NAMES: [&str; 3] = ["na", "eu", "apac"];
+use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
+use tokio::time::{sleep, timeout};
 
 /// Longer than the deadline of a request.
 const REPLY_WITHIN: Duration = Duration::from_secs(15);
@@ -59,50 +42,17 @@ pub struct Sites {
 
 impl Sites {
     pub fn start(plan: &Plan, rng: &mut StdRng) -> Self {
-        let wan = SimulatedNetwork::with_window(1_024);
-        wan.set_weather(Weather { delay_us_min: 40_000, delay_us_max: 42_000, ..Weather::default() });
         let choices: &[u64] = if plan.regions == 1 { &[1, 3, 5, 5] } else { &[1, 1, 3, 3, 3, 5] };
         let sizes = Vec::from_iter((0..plan.regions).map(|_| choices.choose(rng).copied().unwrap_or(3)));
         let (is_automatic, keeps_serving) = (plan.has_witness() || rng.random_ratio(3, 4), rng.random_ratio(1, 3));
-        let founding = ControlOptions {
-            // Adding the witness makes it automatic.
-            failover: if is_automatic && !plan.has_witness() {
-                FailoverMode::Automatic
-            } else {
-                FailoverMode::Operator
-            },
-            lease_ms: LEASE_MS_DEFAULT,
-            automatic_failback: true,
-            rehoming: false,
-            consistency: Consistency::Strong,
-        };
-        // A batch has to fit into a segment of the simulation's small log.
-        let mut bounds = StreamBounds::default();
-        bounds.batch.bytes_max = 32 << 10;
-        let neighbour = |region: u16| {
-            let nodes = (1..=sizes[usize::from(region)]).map(NodeId);
-            let entrances = nodes.map(|node| RemoteRoster::number(RegionId(region), node).0.to_string()).collect();
-            (RegionId(region), Neighbour { name: NAMES[usize::from(region)].to_owned(), entrances })
-        };
-        let sites = (0..).zip(sizes.iter().copied().chain(plan.has_witness().then_some(1))).map(|(site, nodes)| {
-            let abroad = Abroad {
-                network: wan.clone(),
-                contacts: Contacts::start(),
-                neighbours: (0..plan.regions).filter(|other| *other != site).map(neighbour).collect(),
-                bounds,
-                mint_key: MintKey::new([7; 32]),
-                founding,
-                old_stores: None,
-                has_default_intervals: true,
-                has_large_log: false,
-            };
-            let seat = Seat {
-                region: RegionId(site),
-                name: NAMES[usize::from(site)].to_owned(),
-                nodes,
-                shards: rng.random_range(1..=2),
-                abroad: (plan.regions > 1).then(|| Arc::new(abroad)),
-            };
+        // Adding the witness makes it automatic.
+        let failover =
+            if is_automatic && !plan.has_witness() { FailoverMode::Automatic } else { FailoverMode::Operator };
+        let abroad = Arc::new(Abroad::new(sizes, ControlOptions { failover, ..FOUNDING }));
+        let wan = abroad.network.clone();
+        wan.set_weather(Weather { delay_us_min: 40_000, delay_us_max: 42_000, ..Weather::default() });
+        let sites = (0..plan.sites()).map(|site| {
+            let seat = abroad.seat(site, rng.random_range(1..=2));
             let world = faults::set_up(plan, seat, Suspended::default(), rng);
             faults::calm(&world);
             faults::switch_on(&world, 50, rng);
@@ -157,11 +107,9 @@ impl Sites {
     async fn configure(&self) -> Option<()> {
         let running = self.any_node(RegionId(0))?;
         let state = running.agreed().filter(|state| state.regions.len() == self.regions().count())?;
-        if let Some(Seat { region, name, .. }) = self.all.get(self.regions().count()).map(|witness| &witness.seat) {
-            if !state.is_witness(*region) {
-                let entrances = [self.world(*region).seat.addresses(NodeId(1)).peers].into();
-                let admitted = Admitted { name: name.clone(), entrances, is_witness: true };
-                let _agreed = running.propose(ControlCommand::Admit { region: *region, admitted }).await;
+        if let Some(witness) = self.all.get(self.regions().count()) {
+            if !state.is_witness(witness.seat.region) {
+                let _agreed = running.propose(witness.seat.admission_as_witness()).await;
             }
             self.regions().all(|region| state.may_fence(region)).then_some(())?;
         }
@@ -256,22 +204,10 @@ impl Sites {
         let _agreed = life.spawn(async move { control.fail_over(region, force, at).await }).await;
     }
 
-    /// The first line of the reply to a command, on a new Redis connection to a region. Empty if there is none.
-    pub async fn send(&self, region: RegionId, command: &str) -> String {
-        let Some(running) = self.any_node(region) else { return String::new() };
-        // Never bound: the connection is in memory.
-        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 6_379));
-        let server = Server::new(Arc::new(running.node.pipeline()), RespOptions::default(), address);
-        let (ours, theirs) = tokio::io::duplex(1 << 10);
-        let (client, serving) = server.connect(theirs, address, None);
-        client.runs_in(running.life.spawn(serving).abort_handle());
-        let (mut stream, mut line) = (BufReader::new(ours), String::new());
-        let exchange = async {
-            stream.write_all(format!("{command}\r\n").as_bytes()).await?;
-            stream.read_line(&mut line).await
-        };
-        let _unanswered = timeout(REPLY_WITHIN, exchange).await;
-        line.trim_end().to_owned()
+    /// The reply to a command, on a new Redis connection to a region.
+    pub async fn send(&self, region: RegionId, command: &str) -> Option<redis::Value> {
+        let (running, words) = (self.any_node(region)?, Vec::from_iter(command.split(' ').map(str::as_bytes)));
+        timeout(REPLY_WITHIN, Redis::connect(&running).exchange(&words)).await.ok()?
     }
 }
 

@@ -5,7 +5,7 @@
 
 mod cluster;
 
-use crate::{Plan, Report, ledger::Ledger, oracles::Findings, world::End, zones};
+use crate::{Plan, Report, ledger::Ledger, zones};
 use cluster::Sites;
 use futures::future::join_all;
 use rand::{
@@ -13,6 +13,7 @@ use rand::{
     rngs::StdRng,
     seq::{IndexedRandom, IteratorRandom},
 };
+use redis::Value as Reply;
 use sojourn_core::{
     RegionId,
     forecast::{Event, Forecast, Home, Outage, predict},
@@ -44,12 +45,7 @@ pub async fn play(plan: &Plan) -> Report {
         Ok(()) => run.lose_and_compare(&mut rng).await,
         Err(_) => run.ledger.violation("progress", format!("not ready after {READY_WITHIN:?} ({})", run.sites)),
     }
-    let mut report = Report::of(plan, &run.ledger, Findings::default());
-    for site in &run.sites.all {
-        site.ledger.with(|book| report.violations.append(&mut book.violations));
-        site.end_all(End::Process);
-    }
-    report
+    Report::of_sites(plan, &run.ledger, &run.sites.all)
 }
 
 fn session(home: RegionId, number: usize) -> String {
@@ -66,7 +62,7 @@ impl Run {
         for home in self.sites.regions() {
             let keys = (0..SESSIONS_PER_HOME).map(|number| session(home, number));
             for key in keys.chain((0..2).map(|step| logged_out(home, step))) {
-                while self.sites.send(home, &format!("SET {key} v EX 3600")).await != "+OK" {
+                while self.sites.send(home, &format!("SET {key} v EX 3600")).await != Some(Reply::Okay) {
                     sleep(Duration::from_secs(1)).await;
                 }
             }
@@ -119,7 +115,7 @@ impl Run {
     async fn log_out(&mut self, forecast: &Forecast, step: usize) {
         for (home, primary) in forecast.homes.iter().filter_map(|(id, home)| Some((*id, home.primary.ok()?))) {
             let key = logged_out(home, step);
-            if self.sites.send(primary, &format!("DEL {key}")).await == ":1" {
+            if self.sites.send(primary, &format!("DEL {key}")).await == Some(Reply::Int(1)) {
                 self.logouts.entry(home).or_default().push(key);
             }
         }
@@ -157,7 +153,7 @@ impl Run {
             (region, join_all((0..SESSIONS_PER_HOME).map(save)).await)
         }));
         for (region, replies) in saves.await {
-            let saved = replies.iter().filter(|reply| *reply == "+OK").count();
+            let saved = replies.iter().filter(|reply| **reply == Some(Reply::Okay)).count();
             let is_as_predicted = match home.primary {
                 _ if region == id && home.is_served_in_isolation && self.sites.is_whole(id) => saved == replies.len(),
                 Ok(primary) => region != primary || saved == replies.len(),
@@ -177,7 +173,7 @@ impl Run {
         }
         for key in self.logouts.get(&id).into_iter().flatten() {
             self.ledger.count("forecasts: logouts that must hold");
-            if self.sites.send(primary, &format!("EXISTS {key}")).await == ":1" {
+            if self.sites.send(primary, &format!("EXISTS {key}")).await == Some(Reply::Int(1)) {
                 mismatch(format!("the logout of {key} is undone"));
             }
         }

@@ -45,12 +45,10 @@ fn counters(evidence: &Evidence<'_>, findings: &mut Findings) {
             }
             match answer {
                 Told::Outcomes(outcomes) => match &outcomes[position] {
-                    Outcome::Count(sum) => {
-                        if !told.entry(&command.key).or_default().insert(*sum) {
-                            findings.report(format!("call {number}: two additions were both told {sum}"));
-                        }
+                    Outcome::Count(sum) if told.entry(&command.key).or_default().insert(*sum) => {}
+                    other => {
+                        findings.report(format!("call {number}: an addition was told {other:?}, or another was too"))
                     }
-                    other => findings.report(format!("call {number}: an addition was told {other:?}")),
                 },
                 Told::Unknown => *unknown.entry(&command.key).or_default() += 1,
                 Told::Nothing(_) => {}

@@ -82,7 +82,7 @@ async fn create(regions: Arc<Regions>, region: usize, mut rng: StdRng, over: Dur
         regions.clears.lock().sessions.push((key.clone(), ledger.now()));
         if let Some(running) = regions.all[region].any(&mut rng).filter(|_| rng.random_ratio(1, 3)) {
             let to = RegionId(rng.random_range(0..regions.plan.regions));
-            drop(running.spawn(|node| async move { node.operator.move_session(key, to, false).await }));
+            drop(running.move_session(key, to));
         }
     }
 }

@@ -4,13 +4,11 @@
 use super::{
     Regions,
     history::Asked,
-    workload::{Taste, rules},
+    workload::{Nature, Taste, rules},
 };
 use crate::{
-    client::{ASKS_AGAIN_WITHIN, name},
+    client::{ASKS_AGAIN_WITHIN, name, told},
     ledger::Told,
-    refusals,
-    regions::workload::Nature,
 };
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use sojourn_cluster::backend::{
@@ -143,14 +141,7 @@ impl Client {
     async fn try_write(&mut self, region: usize, command: &Command) -> Told {
         let write = self.regions.all[region].any(&mut self.rng).map(|running| running.write(command.clone()));
         let Some(write) = write else { return Told::Nothing("the node is down".to_owned()) };
-        match write.await {
-            Ok(Ok(outcome)) => Told::Outcomes(vec![outcome]),
-            Ok(Err(error)) => {
-                self.regions.history.ledger.count(format!("refused: {}", name(&error)));
-                if refusals::leaves_doubt(&error) { Told::Unknown } else { Told::Nothing(error.to_string()) }
-            }
-            Err(_node_ended) => Told::Unknown,
-        }
+        write.await.map_or(Told::Unknown, |result| told(&self.regions.history.ledger, vec![result]))
     }
 
     fn pass_along(&mut self, key: Key, token: Token) {

@@ -21,7 +21,7 @@ use std::{
 };
 
 /// Somebody else acts for a home, or its region does again.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Opening {
     /// Whose sessions.
     pub home: RegionId,
@@ -315,13 +315,10 @@ mod tests {
         let opening = |epoch, primary, answered| Opening {
             home: na,
             epoch,
-            at,
             acting: [primary].into(),
             former: [na].into(),
             answered: [answered].into(),
-            cut: BTreeMap::new(),
-            stays: false,
-            is_given_up: false,
+            ..Opening::default()
         };
         let write = By { region: na, shard: ShardId(0), home: na, epoch: 2, stamp: 1, index: 1, at };
         let is_cut = |first| {

@@ -38,7 +38,7 @@ use super::{
     faults as region_faults,
     plan::{Losses, Plan, Staying},
     scene::Scene,
-    seat::{Abroad, Seat},
+    seat::{Abroad, FOUNDING},
     world::{End, Standing, World},
 };
 use areas::Audit;
@@ -46,11 +46,9 @@ use client::Client;
 use contacts::Contacts;
 use history::History;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
-use sojourn_cluster::{control::ControlOptions, replication::StreamBounds, rpc::directory::Neighbour};
+use sojourn_cluster::{control::ControlOptions, replication::StreamBounds};
 use sojourn_consensus::peers::{RemoteRoster, simulated::SimulatedNetwork};
-use sojourn_core::{
-    NodeId, RegionId, change_feed::FeedBounds, control::FailoverMode, lease::LEASE_MS_DEFAULT, minted_ids::MintKey,
-};
+use sojourn_core::{NodeId, RegionId, change_feed::FeedBounds, control::FailoverMode};
 use sojourn_storage::env::tasks;
 use std::{
     collections::BTreeMap,
@@ -62,9 +60,6 @@ use std::{
 };
 use tokio::sync::watch;
 use workload::Catalog;
-
-/// Names of regions, in the order of their numbers.
-const NAMES: [&str; 5] = ["na", "eu", "apac", "sa", "af"];
 
 /// How long replication takes to catch up after the last failback.
 const REPLICATED_WITHIN: Duration = Duration::from_secs(4);
@@ -107,8 +102,6 @@ pub struct Regions {
 impl Regions {
     /// Regions whose machines are off. Processes of theirs that end by themselves are started again.
     fn new(plan: &Plan, rng: &mut StdRng) -> Self {
-        let (wan, suspended) = (SimulatedNetwork::far(), Suspended::default());
-        let (mint_key, contacts) = (MintKey::new([7; 32]), Contacts::start());
         // The users of a migration create many times as many sessions as the other clients.
         let scale = if plan.migrates { 3 } else { 1 };
         let page = FeedBounds { entries_max: scale * rng.random_range(2..12), bytes_max: 20_000 };
@@ -123,57 +116,35 @@ impl Regions {
         let is_large = |region| region == large || plan.loses_nodes();
         let sizes =
             (0..plan.regions).map(|region| if is_large(region) { 3 } else { *[1, 1, 3].choose(rng).unwrap_or(&3) });
-        let sizes: Vec<u64> = sizes.collect();
-        let neighbour = |region: u16| {
-            let nodes = (1..=sizes.get(usize::from(region)).copied().unwrap_or(0)).map(NodeId);
-            let entrances = nodes.map(|node| RemoteRoster::number(RegionId(region), node).0.to_string()).collect();
-            (RegionId(region), Neighbour { name: name_of(region).to_owned(), entrances })
-        };
         let migration = migration::Migration::new(plan.old_stores());
-        let has_two_shards = plan.scene() == Some(Scene::OvertakenPages);
-        let sites = (0..).zip(sizes.iter().copied().chain(plan.has_witness().then_some(1)));
-        let mut sites = sites.map(|(region, nodes)| {
-            let neighbours = (0..plan.regions).filter(|other| *other != region).map(neighbour).collect();
-            let abroad = Abroad {
-                network: wan.clone(),
-                neighbours,
-                bounds,
-                mint_key: mint_key.clone(),
-                founding,
-                contacts: contacts.clone(),
-                old_stores: plan.migrates.then(|| migration.simulated()),
-                has_default_intervals: false,
-                has_large_log: false,
-            };
+        let abroad = Arc::new(Abroad {
+            network: SimulatedNetwork::far(),
+            bounds,
+            old_stores: plan.migrates.then(|| migration.simulated()),
+            has_default_intervals: false,
+            ..Abroad::new(sizes.collect(), founding)
+        });
+        let (suspended, has_two_shards) = (Suspended::default(), plan.scene() == Some(Scene::OvertakenPages));
+        let mut sites = (0..plan.sites()).map(|site| {
             let shards = rng.random_range(1..=2);
-            let seat = Seat {
-                region: RegionId(region),
-                name: name_of(region).to_owned(),
-                nodes,
-                shards: if has_two_shards { 2 } else { shards },
-                abroad: Some(Arc::new(abroad)),
-            };
+            let seat = abroad.seat(site, if has_two_shards { 2 } else { shards });
             region_faults::set_up(plan, seat, suspended.clone(), rng)
         });
-        let (all, witness) = (sites.by_ref().take(sizes.len()).collect(), sites.next());
-        let catalog = Catalog::new(plan.regions, mint_key, plan.logs_in_slowly());
-        let history = History::new(plan.print);
-        let (lease_ms, person_waits) = (founding.lease_ms, AtomicBool::new(false));
         Self {
             plan: plan.clone(),
-            all,
-            witness,
-            wan,
-            contacts,
-            history,
-            catalog,
+            all: sites.by_ref().take(plan.regions.into()).collect(),
+            witness: sites.next(),
+            wan: abroad.network.clone(),
+            contacts: abroad.contacts.clone(),
+            history: History::new(plan.print),
+            catalog: Catalog::new(plan.regions, plan.logs_in_slowly()),
             audit: Audit::default(),
             clears: clears::Clears::default(),
             strong: strong::Strong::default(),
             samples: parking_lot::Mutex::default(),
             migration,
-            lease_ms,
-            person_waits,
+            lease_ms: founding.lease_ms,
+            person_waits: AtomicBool::new(false),
         }
     }
 
@@ -236,30 +207,15 @@ impl Regions {
 
 /// What a world is founded with.
 fn founding(plan: &Plan, rng: &mut StdRng) -> ControlOptions {
-    let consistency = plan.consistency();
-    // Scenarios choose the moment of a failback themselves.
-    let automatic_failback = plan.scene().is_none();
-    let rehoming = plan.scene().is_none() && plan.travels();
-    match plan.losses() {
-        Losses::Automatic => ControlOptions {
-            failover: if plan.has_witness() { FailoverMode::Operator } else { FailoverMode::Automatic },
-            lease_ms: losses::lease_ms(plan, rng),
-            automatic_failback,
-            rehoming,
-            consistency,
-        },
-        Losses::Person | Losses::Unmet => ControlOptions {
-            failover: FailoverMode::Operator,
-            lease_ms: LEASE_MS_DEFAULT,
-            automatic_failback,
-            rehoming,
-            consistency,
-        },
+    let is_automatic = plan.losses() == Losses::Automatic;
+    ControlOptions {
+        failover: if is_automatic && !plan.has_witness() { FailoverMode::Automatic } else { FailoverMode::Operator },
+        lease_ms: if is_automatic { losses::lease_ms(plan, rng) } else { FOUNDING.lease_ms },
+        // Scenarios choose the moment of a failback themselves.
+        automatic_failback: plan.scene().is_none(),
+        rehoming: plan.scene().is_none() && plan.travels(),
+        consistency: plan.consistency(),
     }
-}
-
-fn name_of(region: u16) -> &'static str {
-    NAMES.get(usize::from(region)).copied().unwrap_or("more")
 }
 
 /// Clients in each region; fewer where runs take longer.

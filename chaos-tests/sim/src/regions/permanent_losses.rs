@@ -1,7 +1,7 @@
 //! Nodes and regions that do not come back.
 
 use super::{Regions, person, settling};
-use crate::world::{End, Standing, World};
+use crate::world::Standing;
 use rand::{Rng, rngs::StdRng};
 use sojourn_cluster::backend::Backend;
 use sojourn_core::control::{Cause, ControlCommand};
@@ -20,7 +20,7 @@ pub async fn lose_nodes(regions: Arc<Regions>, mut rng: StdRng) {
     let latest = super::faults::lasting(&regions.plan).saturating_sub(Duration::from_millis(1));
     sleep(Duration::from_millis(rng.random_range(0..NODES_LOST_WITHIN_MS)).min(latest)).await;
     for world in &regions.all {
-        hold(world, rng.random_range(0..world.machines.len()));
+        world.hold(rng.random_range(0..world.machines.len()));
         regions.history.ledger.count("nodes lost until all had failed back");
     }
 }
@@ -39,7 +39,7 @@ pub async fn return_nodes(regions: &Regions) {
 pub async fn forget(regions: &Arc<Regions>, gone: usize) {
     let (world, ledger) = (&regions.all[gone], &regions.history.ledger);
     ledger.note(format_args!("LOSS of region {gone} for good"));
-    (0..world.machines.len()).for_each(|machine| hold(world, machine));
+    (0..world.machines.len()).for_each(|machine| world.hold(machine));
     let region = world.seat.region;
     let forgetting = async {
         loop {
@@ -63,9 +63,4 @@ pub async fn forget(regions: &Arc<Regions>, gone: usize) {
     }
     ledger.count("regions forgotten");
     settling::settle_homes(regions).await;
-}
-
-fn hold(world: &World, machine: usize) {
-    world.set_standing(machine, Standing::Held);
-    world.end(machine, End::Power);
 }

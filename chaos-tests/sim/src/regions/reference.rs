@@ -434,10 +434,7 @@ mod tests {
             at: Duration::from_secs(28),
             acting: [RegionId(0)].into(),
             former: [isolated].into(),
-            answered: BTreeSet::new(),
-            cut: BTreeMap::new(),
-            stays: false,
-            is_given_up: false,
+            ..Opening::default()
         });
         reference.requests.insert((3, 6), vec![applied(isolated, 24), applied(other, 27)]);
         reference.replies.insert((3, 6), Duration::from_secs(24));

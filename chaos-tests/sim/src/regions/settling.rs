@@ -12,7 +12,6 @@ use super::{
 use crate::{
     asking::set,
     clock::{EPOCH_MS, until},
-    faults as region_faults,
     ledger::group,
     plan::Losses,
     world::World,
@@ -146,11 +145,7 @@ async fn make(world: &Arc<World>, session: &Session) -> bool {
 pub async fn heal(regions: &Arc<Regions>, rng: &mut StdRng) {
     faults::calm(regions, rng);
     for world in regions.sites() {
-        region_faults::calm(world);
-        for machine in 0..world.machines.len() {
-            world.disk(machine).set_capacity_bytes(u64::MAX);
-            world.start(machine).await;
-        }
+        crate::settling::heal(world).await;
     }
 }
 

@@ -1,13 +1,13 @@
 //! Redis clients in all regions race on a few keys of a `strong` or `bounded` namespace. Each key is used for some seconds, in which it is
 //! created, changed, deleted and created again. The oracle `linearizable` judges what they were told.
 
-use super::{Regions, areas, history::Moment, settling};
-use crate::{refusals, scenes::Redis};
+use super::{Regions, areas, history::Moment, settling, travels};
+use crate::{refusals, scenes::redis::Redis};
 use parking_lot::Mutex;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use redis::Value as Reply;
 use sojourn_core::{
-    Key, NamespaceId, RegionId,
+    Key, NamespaceId,
     policy::{Policy, Stay},
 };
 use sojourn_storage::env::tasks;
@@ -61,15 +61,8 @@ pub struct Call {
     pub is_refused: bool,
 }
 
-/// What the oracle needs.
-#[derive(Default)]
-pub struct Record {
-    /// In the order in which they were made.
-    pub calls: BTreeMap<Key, Vec<Call>>,
-}
-
-/// The same while the run goes on.
-pub type Strong = Mutex<Record>;
+/// The calls for each key, in the order in which they were made.
+pub type Strong = Mutex<BTreeMap<Key, Vec<Call>>>;
 
 /// Creates the namespace, and waits until every node knows it.
 pub async fn begin(regions: &Arc<Regions>) {
@@ -94,7 +87,7 @@ async fn run(regions: Arc<Regions>, region: usize, mut rng: StdRng, end: watch::
     while !*end.borrow() {
         sleep(Duration::from_millis(rng.random_range(1..=PAUSE_MS_MAX))).await;
         let Some(redis) = &mut connection else {
-            connection = connect(&regions, region, &mut rng).await;
+            connection = Redis::in_database(regions.all[region].any(&mut rng)).await;
             continue;
         };
         let number = regions.history.ledger.now().as_millis() as u64 / NEXT_KEY_EVERY_MS + rng.random_range(0..KEYS);
@@ -102,13 +95,7 @@ async fn run(regions: Arc<Regions>, region: usize, mut rng: StdRng, end: watch::
         let id = format!("{{contested {}}}{number}", number % 3);
         let Ok(key) = Key::new(NAMESPACE, id.as_bytes()) else { return };
         if regions.plan.travels() && rng.random_ratio(1, 40) {
-            let to = RegionId(rng.random_range(0..regions.plan.regions));
-            let running = regions.all[region].any(&mut rng);
-            drop(
-                running.map(|running| {
-                    running.spawn(|node| async move { node.operator.move_session(key, to, false).await })
-                }),
-            );
+            travels::move_anywhere(&regions, region, key, &mut rng);
             continue;
         }
         let may_set = number as usize % regions.all.len() == region;
@@ -124,11 +111,6 @@ async fn run(regions: Arc<Regions>, region: usize, mut rng: StdRng, end: watch::
             connection = None;
         }
     }
-}
-
-async fn connect(regions: &Regions, region: usize, rng: &mut StdRng) -> Option<Redis> {
-    let mut redis = Redis::connect(&regions.all[region].any(rng)?);
-    (redis.say(&[b"SELECT", b"1"]).await? == Reply::Okay).then_some(redis)
 }
 
 /// Plain `SET`s of a new key in two regions are the documented exception, so only one region `may_set` each key.
@@ -153,11 +135,11 @@ async fn ask(regions: &Regions, (region, redis): (usize, &mut Redis), requests: 
     let mut numbers = Vec::new();
     {
         let mut record = regions.strong.lock();
-        if requests.iter().any(|(key, _)| record.calls.get(key).is_some_and(|calls| calls.len() == CALLS_MAX)) {
+        if requests.iter().any(|(key, _)| record.get(key).is_some_and(|calls| calls.len() == CALLS_MAX)) {
             return true;
         }
         for (key, request) in requests {
-            let calls = record.calls.entry(key.clone()).or_default();
+            let calls = record.entry(key.clone()).or_default();
             numbers.push(calls.len());
             calls.push(Call { region, request: *request, invoked, ended: None, is_refused: false });
         }
@@ -178,7 +160,7 @@ async fn ask(regions: &Regions, (region, redis): (usize, &mut Redis), requests: 
     };
     for (((key, _), number), reply) in requests.iter().zip(numbers).zip(replies) {
         let mut record = regions.strong.lock();
-        let Some(call) = record.calls.get_mut(key).and_then(|calls| calls.get_mut(number)) else { continue };
+        let Some(call) = record.get_mut(key).and_then(|calls| calls.get_mut(number)) else { continue };
         if matches!(reply, Reply::ServerError(_)) {
             call.is_refused = refusals::is_refusal(&reply);
             regions.history.ledger.count(if call.is_refused { "strong: refusals" } else { "strong: errors" });
@@ -197,7 +179,8 @@ async fn transact(redis: &mut Redis, requests: &[(Key, Request)]) -> Option<Repl
     redis.say(&[b"EXEC"]).await
 }
 
-async fn send(redis: &mut Redis, key: &Key, request: Request) -> Option<Reply> {
+/// Sends one command, and waits for its reply.
+pub async fn send(redis: &mut Redis, key: &Key, request: Request) -> Option<Reply> {
     let (name, arguments) = match request {
         Request::Get => ("GET", String::new()),
         Request::Set(value) => ("SET", format!("{value} EX {TIMEOUT_S}")),

@@ -3,7 +3,7 @@
 use super::Regions;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use sojourn_cluster::admin::session_move::{Moved, NotMoved};
-use sojourn_core::{Refusal, RegionId};
+use sojourn_core::{Key, Refusal, RegionId};
 use sojourn_storage::env::tasks;
 use std::{sync::Arc, time::Duration};
 use tokio::sync::watch;
@@ -51,4 +51,10 @@ async fn keep_moving(regions: Arc<Regions>, mut rng: StdRng, end: watch::Receive
             Ok(Err(_)) | Err(_) => "sessions not seen to arrive",
         });
     }
+}
+
+/// Asks some node of a region to move a session to any region, and does not wait for that.
+pub fn move_anywhere(regions: &Regions, region: usize, key: Key, rng: &mut StdRng) {
+    let to = RegionId(rng.random_range(0..regions.plan.regions));
+    drop(regions.all[region].any(rng).map(|running| running.move_session(key, to)));
 }

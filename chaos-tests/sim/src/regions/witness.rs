@@ -2,17 +2,12 @@
 
 use super::Regions;
 use crate::world::World;
-use sojourn_core::{
-    NodeId, State,
-    control::{Admitted, ControlCommand},
-};
+use sojourn_core::State;
 use std::time::Duration;
 
 /// Does what `region add --witness` does, and waits until a region would be failed over.
 pub async fn add(regions: &Regions, witness: &World) {
     regions.history.ledger.count("runs with a witness");
-    let (region, name) = (witness.seat.region, witness.seat.name.clone());
-    let admitted = Admitted { name, entrances: [witness.seat.addresses(NodeId(1)).peers].into(), is_witness: true };
     loop {
         tokio::time::sleep(Duration::from_millis(100)).await;
         let Some((known, running)) = regions.all[0].running(0).and_then(|it| Some((it.agreed()?, it))) else {
@@ -21,8 +16,8 @@ pub async fn add(regions: &Regions, witness: &World) {
         if known.members().all(|member| known.may_fence(member.id)) {
             return;
         }
-        if !known.is_witness(region) {
-            let _agreed = running.propose(ControlCommand::Admit { region, admitted: admitted.clone() }).await;
+        if !known.is_witness(witness.seat.region) {
+            let _agreed = running.propose(witness.seat.admission_as_witness()).await;
         }
     }
 }

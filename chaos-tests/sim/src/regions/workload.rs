@@ -2,6 +2,7 @@
 
 use super::areas;
 use crate::asking::{self, create};
+use crate::seat::MINT_KEY;
 use parking_lot::Mutex;
 use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
 use sojourn_core::{
@@ -44,7 +45,6 @@ pub struct Session {
 /// All sessions. Others join as clients create them.
 pub struct Catalog {
     regions: u16,
-    mint_key: MintKey,
     sessions: Mutex<Vec<Session>>,
     /// Whether many a login has read its user's epoch before the last revocation.
     slow_logins: bool,
@@ -68,7 +68,7 @@ const MINTED_MS: u64 = 3_600_000;
 
 impl Catalog {
     /// The sessions that there are in the beginning.
-    pub fn new(regions: u16, mint_key: MintKey, slow_logins: bool) -> Self {
+    pub fn new(regions: u16, slow_logins: bool) -> Self {
         let mut sessions = Vec::new();
         for home in 0..usize::from(regions) {
             let mut add = |nature, name: String| sessions.extend(session(nature, Some(home), &name));
@@ -79,7 +79,7 @@ impl Catalog {
             sessions.extend(session(Nature::Contested, None, &format!("contested {number}")));
             sessions.extend(session(Nature::Brief, None, &format!("brief {number}")));
         });
-        Self { regions, mint_key, sessions: Mutex::new(sessions), slow_logins, epochs: Mutex::default() }
+        Self { regions, sessions: Mutex::new(sessions), slow_logins, epochs: Mutex::default() }
     }
 
     /// All of them.
@@ -200,7 +200,7 @@ impl Taste {
             let region = rng.random_range(0..catalog.regions);
             let minted = Minted { region: RegionId(region), absolute_deadline: now_ms + MINTED_MS };
             let slot = Slot::new(rng.random_range(0..sojourn_core::ids::SLOTS))?;
-            let id = catalog.mint_key.mint(NamespaceId(0), minted, rng.random(), slot);
+            let id = MintKey::new(MINT_KEY).mint(NamespaceId(0), minted, rng.random(), slot);
             let key = Key::new(NamespaceId(0), &id).ok()?;
             (Session { key, nature, home: Some(usize::from(region)) }, Some(minted.absolute_deadline))
         };

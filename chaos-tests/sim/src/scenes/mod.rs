@@ -5,14 +5,12 @@ mod large_answers;
 mod late_answers;
 mod late_users;
 mod once;
-mod redis;
+pub mod redis;
 mod refused_renames;
 mod rush;
 mod suspend;
 mod used_ids;
 mod wrong_clock;
-
-pub use self::redis::Redis;
 
 use super::{
     asking::{self, nameless},

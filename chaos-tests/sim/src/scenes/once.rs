@@ -2,7 +2,6 @@
 
 use super::{Player, redis::Redis};
 use crate::world::Running;
-use redis::Value as Reply;
 use sojourn_cluster::backend::Backend;
 use sojourn_core::{
     NamespaceId,
@@ -10,9 +9,8 @@ use sojourn_core::{
     region::RegionCommand,
 };
 
-/// What it is called, and its number for `SELECT`.
+/// What it is called.
 const NAME: &str = "once";
-const DATABASE: u32 = 1;
 
 /// Creates the namespace, if it is not there, and waits until every node that runs knows it.
 pub async fn found(player: &mut Player) -> Option<NamespaceId> {
@@ -22,8 +20,7 @@ pub async fn found(player: &mut Player) -> Option<NamespaceId> {
         match (known.first(), running.first()) {
             (Some(Some(number)), _) if known.iter().all(Option::is_some) => return Some(*number),
             (Some(None), Some(first)) if first.node.store.region().world != 0 => {
-                let policy =
-                    Policy { after_destroy: AfterDestroy::Refuse, database: Some(DATABASE), ..Policy::default() };
+                let policy = Policy { after_destroy: AfterDestroy::Refuse, database: Some(1), ..Policy::default() };
                 let change =
                     first.node.store.change_region(RegionCommand::CreateNamespace { name: NAME.to_owned(), policy });
                 // Whether it was created shows in the next round.
@@ -43,7 +40,5 @@ fn number_at(running: &Running) -> Option<NamespaceId> {
 /// A connection to some node, in this namespace.
 pub async fn connect(player: &mut Player) -> Option<Redis> {
     let number = player.any();
-    let mut redis = Redis::connect(&player.world.running(number)?);
-    let selected = redis.say(&[b"SELECT", DATABASE.to_string().as_bytes()]).await?;
-    (selected == Reply::Okay).then_some(redis)
+    Redis::in_database(player.world.running(number)).await
 }

@@ -111,8 +111,7 @@ pub async fn moves(run: Arc<Run>) {
             continue;
         };
         let request = Request::new(Operation::Move, Home::In(node.region), node, run.now());
-        let Ok(moved) = running.spawn(|node| async move { node.operator.move_session(key, to, false).await }).await
-        else {
+        let Ok(moved) = running.move_session(key, to).await else {
             return;
         };
         check(

@@ -3,12 +3,17 @@
 use super::{key, note_phases};
 use crate::{
     refusals,
-    regions::{Regions, history::Moment},
-    scenes::Redis,
+    regions::{
+        Regions,
+        history::Moment,
+        strong::{Request, send},
+        travels,
+    },
+    scenes::redis::Redis,
 };
 use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
 use redis::Value as Reply;
-use sojourn_core::{Key, RegionId};
+use sojourn_core::Key;
 use sojourn_stores::StoredSession;
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, time::sleep};
@@ -20,9 +25,6 @@ const SLEEPERS: u64 = 48;
 const SHARED: &str = "shared-";
 
 const PAUSE_MS_MAX: u64 = 200;
-
-/// The timeout of sessions, which no run reaches.
-const TIMEOUT_S: &str = "86400";
 
 /// How often the last read of a session is tried.
 const TRIES_MAX: usize = 20;
@@ -37,16 +39,7 @@ pub struct Call {
     /// Whether there was a reply that is no error.
     pub is_answered: bool,
     /// The value that it wrote or saw; `None` for no session.
-    pub value: Option<u64>,
-}
-
-#[derive(Clone, Copy, Debug)]
-enum Request {
-    Get,
-    Set(u64),
-    SetIfPresent(u64),
-    Expire,
-    Delete,
+    pub value: Option<i64>,
 }
 
 fn sleeper(number: u64) -> String {
@@ -82,7 +75,7 @@ pub async fn run(regions: Arc<Regions>, user: u64, mut rng: StdRng, end: watch::
             (region, connection) = (rng.random_range(0..regions.all.len()), None);
         }
         let Some(redis) = &mut connection else {
-            connection = connect(&regions, region, &mut rng).await;
+            connection = Redis::in_database(regions.all[region].any(&mut rng)).await;
             continue;
         };
         written += 1;
@@ -111,17 +104,13 @@ pub async fn run(regions: Arc<Regions>, user: u64, mut rng: StdRng, end: watch::
             }
             (Some(key), _) if is_shared(key.id()) => (key, Request::Get),
             (Some(key), 2) if regions.plan.travels() => {
-                let (to, running) =
-                    (RegionId(rng.random_range(0..regions.plan.regions)), regions.all[region].any(&mut rng));
-                drop(running.map(|running| {
-                    running.spawn(|node| async move { node.operator.move_session(key, to, false).await })
-                }));
+                travels::move_anywhere(&regions, region, key, &mut rng);
                 continue;
             }
             (Some(key), 2..6) if born_in == Some(region) => (key, Request::Set(written)),
             (Some(key), 2..10) => (key, Request::SetIfPresent(written)),
             (Some(key), 10..14) => (past.choose(&mut rng).cloned().unwrap_or(key), Request::Get),
-            (Some(key), 14..17) => (key, Request::Expire),
+            (Some(key), 14..17) => (key, Request::Extend),
             (Some(key), _) => (key, Request::Get),
         };
         if ask(&regions, (region, redis), &key, request).await.is_none() {
@@ -151,37 +140,25 @@ pub async fn read_all(regions: &Regions, mut rng: StdRng) {
             if failures > 0 {
                 sleep(Duration::from_millis(250)).await;
             }
-            (connection, failures) = (connect(regions, region, &mut rng).await, failures + 1);
+            (connection, failures) = (Redis::in_database(regions.all[region].any(&mut rng)).await, failures + 1);
         }
     }
-}
-
-async fn connect(regions: &Regions, region: usize, rng: &mut StdRng) -> Option<Redis> {
-    let mut redis = Redis::connect(&regions.all[region].any(rng)?);
-    (redis.say(&[b"SELECT", b"1"]).await? == Reply::Okay).then_some(redis)
 }
 
 /// Whether the reply was no error; `None` if the connection is of no more use.
 async fn ask(regions: &Regions, (region, redis): (usize, &mut Redis), key: &Key, request: Request) -> Option<bool> {
     let id = String::from_utf8_lossy(key.id());
     let invoked = regions.history.moment(format_args!("migrated {id} {key:?} {request:?} in region {region}"));
-    let (name, arguments, written) = match request {
-        Request::Get => ("GET", String::new(), None),
-        Request::Set(value) => ("SET", format!("{value} EX {TIMEOUT_S}"), Some(Some(value))),
-        Request::SetIfPresent(value) => ("SET", format!("{value} XX EX {TIMEOUT_S}"), Some(Some(value))),
-        Request::Expire => ("EXPIRE", TIMEOUT_S.to_owned(), None),
-        Request::Delete => ("DEL", String::new(), Some(None)),
-    };
-    let words = [name.as_bytes(), key.id()].into_iter().chain(arguments.split_whitespace().map(str::as_bytes));
-    let reply = redis.say(&Vec::from_iter(words)).await;
+    let reply = send(redis, key, request).await;
     let ended = regions.history.moment(format_args!("migrated {id} {request:?} in region {region} told {reply:?}"));
-    let (is_write, value) = match &reply {
+    let (is_write, value) = match (&reply, request) {
         // It shows that there is a session, but not its value.
-        Some(Reply::Int(1)) if matches!(request, Request::Expire) => return Some(true),
-        Some(reply) if refusals::is_refusal(reply) => return Some(false),
-        Some(Reply::Nil) => (false, None),
-        Some(Reply::BulkString(text)) => (false, String::from_utf8_lossy(text).parse().ok()),
-        _ => (written.is_some(), written.flatten()),
+        (Some(Reply::Int(1)), Request::Extend) => return Some(true),
+        (Some(reply), _) if refusals::is_refusal(reply) => return Some(false),
+        (Some(Reply::Nil), _) => (false, None),
+        (Some(Reply::BulkString(text)), _) => (false, String::from_utf8_lossy(text).parse().ok()),
+        (_, Request::Set(value) | Request::SetIfPresent(value)) => (true, Some(value)),
+        _ => (request == Request::Delete, None),
     };
     let is_answered = !matches!(reply, None | Some(Reply::ServerError(_)));
     let call = Call { region, invoked, ended, is_write, is_answered, value };

@@ -2,11 +2,7 @@
 //! acknowledges what was asked after somebody else had begun to act.
 
 use super::{Evidence, Findings};
-use crate::{
-    ledger::Told,
-    plan::Losses,
-    regions::{hands::By, history::Asked},
-};
+use crate::{plan::Losses, regions::hands::By};
 use sojourn_core::{Outcome, RegionId, control::EPOCH_ALONE};
 use std::{collections::BTreeMap, time::Duration};
 
@@ -40,10 +36,8 @@ fn check_leases(evidence: &Evidence<'_>, findings: &mut Findings) {
         let at = begun.entry((assumed.by.home, assumed.by.epoch, assumed.by.region)).or_insert(assumed.by.at);
         *at = assumed.by.at.min(*at);
     }
-    for (number, call) in evidence.calls.iter().enumerate() {
-        let Asked::Write { command, told: Told::Outcomes(outcomes) } = &call.asked else { continue };
-        let told = outcomes.first().filter(|outcome| !matches!(outcome, Outcome::Refused(_)));
-        let (Some(told), all @ [_, ..]) = (told, evidence.reference.applied(command)) else { continue };
+    for (number, call, command, told) in evidence.told().filter(|(.., told)| !matches!(told, Outcome::Refused(_))) {
+        let all @ [_, ..] = evidence.reference.applied(command) else { continue };
         // Whoever else was asked may have answered.
         let answers = all.iter().filter(|applied| applied.outcome == *told);
         let late: Vec<_> = answers.map(|applied| later(&begun, applied.by.as_ref()?, call.invoked.at)).collect();

@@ -5,25 +5,22 @@
 use super::{COPY_AGE_MAX, Evidence, Findings};
 use crate::{
     exemptions,
-    ledger::Told,
-    regions::{history::Asked, reference::Applied},
+    regions::{
+        history::{Asked, Moment},
+        reference::Applied,
+    },
 };
 use sojourn_core::{Incarnation, Key, Life, Op, Outcome, Stamp};
 use std::{collections::BTreeMap, time::Duration};
 
 /// Looks for sessions that were destroyed and are seen again.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
-    let mut gone: BTreeMap<(&Key, Incarnation), (usize, super::super::history::Moment)> = BTreeMap::new();
+    let mut gone: BTreeMap<(&Key, Incarnation), (usize, Moment)> = BTreeMap::new();
     // Destroys that a failover may have undone, with the time at which they were reconciled.
     let mut cut: BTreeMap<(&Key, Incarnation), Duration> = BTreeMap::new();
     let mut last: BTreeMap<&Key, Stamp> = BTreeMap::new();
-    for call in &evidence.calls {
-        let (Asked::Write { command, told: Told::Outcomes(outcomes) }, Some(ended)) = (&call.asked, call.ended) else {
-            continue;
-        };
-        if !matches!(command.op, Op::Destroy) || outcomes.first() != Some(&Outcome::Count(1)) {
-            continue;
-        }
+    for (_, call, command, outcome) in evidence.told() {
+        let (Op::Destroy, Outcome::Count(1), Some(ended)) = (&command.op, outcome, call.ended) else { continue };
         let applied = evidence.reference.acknowledged(command);
         let by = applied.and_then(|applied| applied.by.as_ref());
         if by.is_some_and(|by| evidence.is_lost_for_good(by)) && evidence.may_be_lost(command) {

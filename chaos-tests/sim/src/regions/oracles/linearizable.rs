@@ -23,7 +23,7 @@ const STATES_MAX: usize = 300_000;
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     let record = evidence.regions.strong.lock();
     let has_reads = evidence.regions.plan.consistency() == Consistency::Strong;
-    for (key, calls) in &record.calls {
+    for (key, calls) in &*record {
         let (mut result, mut allowed, mut needed) = (search(calls, has_reads, &[]), Vec::new(), None);
         for (exemption, more) in result.is_err().then(|| anomalies::allowed(evidence, key, calls)).into_iter().flatten()
         {
@@ -127,17 +127,19 @@ mod tests {
         Moment { tick: second, at: Duration::from_secs(second) }
     }
 
+    fn call(request: Request, (from, to): (u64, u64), reply: Reply) -> Call {
+        Call { region: 0, request, invoked: moment(from), ended: Some((moment(to), reply)), is_refused: false }
+    }
+
     /// Whether `SET 1` at 0 s and `SET 2` at 10 s may be followed by reads of these values at 20 s, 30 s and so on.
     fn accepts(reads: &[i64], allowed: &[Anomaly]) -> bool {
         let writes = [1, 2].map(|value| (Request::Set(value), Reply::Okay));
         let reads = reads.iter().map(|value| (Request::Get, Reply::BulkString(value.to_string().into())));
-        let calls = writes.into_iter().chain(reads).zip((0..).step_by(10)).map(|((request, reply), at)| Call {
-            region: 0,
-            request,
-            invoked: moment(at),
-            ended: Some((moment(at + 1), reply)),
-            is_refused: false,
-        });
+        let calls = writes
+            .into_iter()
+            .chain(reads)
+            .zip((0..).step_by(10))
+            .map(|((request, reply), at)| call(request, (at, at + 1), reply));
         matches!(search(&Vec::from_iter(calls), true, allowed), Ok(true))
     }
 
@@ -145,8 +147,7 @@ mod tests {
     fn a_failed_write_explains_a_read_only_if_it_was_not_refused() {
         let accepts = |is_refused| {
             let write = Call { region: 0, request: Request::Set(1), invoked: moment(0), ended: None, is_refused };
-            let ended = Some((moment(2), Reply::BulkString(b"1".into())));
-            let read = Call { region: 0, request: Request::Get, invoked: moment(1), ended, is_refused: false };
+            let read = call(Request::Get, (1, 2), Reply::BulkString(b"1".into()));
             search(&[write, read], true, &[]).is_ok()
         };
         assert_eq!([false, true].map(accepts), [true, false]);
@@ -155,13 +156,6 @@ mod tests {
     /// The first `DEL` is applied by a region that is then lost, and finds nothing when it is repeated at the successor.
     #[test]
     fn a_lost_application_explains_reads_only_at_its_own_time() {
-        let call = |request, (from, to), reply| Call {
-            region: 0,
-            request,
-            invoked: moment(from),
-            ended: Some((moment(to), reply)),
-            is_refused: false,
-        };
         let calls = [
             call(Request::Set(1), (0, 1), Reply::Okay),
             call(Request::Delete, (2, 30), Reply::Int(0)),

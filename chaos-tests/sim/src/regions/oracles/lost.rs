@@ -4,10 +4,8 @@
 use super::{Evidence, Findings};
 use crate::{
     exemptions,
-    ledger::Told,
     regions::{
         areas::area,
-        history::Asked,
         reference::{Change, Rank},
     },
 };
@@ -23,10 +21,9 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     let gone = logged.filter(|(region, deadline, _)| *deadline <= now || evidence.regions.is_gone(*region));
     let conflicts: Vec<Conflict> =
         evidence.reference.conflicts().chain(gone.map(|(.., entry)| entry.clone())).collect();
-    for (number, call) in evidence.calls.iter().enumerate() {
-        let Asked::Write { command, told: Told::Outcomes(outcomes) } = &call.asked else { continue };
+    for (number, _, command, outcome) in evidence.told() {
         let is_content = matches!(command.op, Op::Create { .. } | Op::Patch { .. } | Op::Set { .. });
-        let is_written = matches!(outcomes.first(), Some(Outcome::Written { .. } | Outcome::Done));
+        let is_written = matches!(outcome, Outcome::Written { .. } | Outcome::Done);
         if !is_content || !is_written || evidence.nature(&command.key).is_none() {
             continue;
         }

@@ -47,7 +47,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
 }
 
 /// Whether `value` is that of the last write that the reader is `certain` to see, or of one that may be applied after it.
-fn may_see(earlier: &[Call], value: Option<u64>, certain: Option<&Call>) -> bool {
+fn may_see(earlier: &[Call], value: Option<i64>, certain: Option<&Call>) -> bool {
     let writes = || earlier.iter().filter(|call| call.is_write);
     let Some(last) = certain else {
         return value.is_none() || writes().any(|write| write.value == value);

@@ -8,7 +8,6 @@
 use super::{COPY_AGE_MAX, Evidence, Findings, Nature};
 use crate::{
     exemptions,
-    ledger::Told,
     regions::{
         history::{Asked, Moment},
         reference::Rank,
@@ -20,14 +19,11 @@ use std::collections::BTreeMap;
 /// Looks for reads that found nothing although a session had been created before and had not ended.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     let mut created: BTreeMap<&Key, (Moment, usize, Option<Rank>)> = BTreeMap::new();
-    for call in &evidence.calls {
-        let (Asked::Write { command, told: Told::Outcomes(outcomes) }, Some(ended)) = (&call.asked, call.ended) else {
-            continue;
-        };
+    for (_, call, command, outcome) in evidence.told() {
         let once = matches!(evidence.nature(&command.key), Some(Nature::Minted | Nature::Owned | Nature::Fresh));
         if once
-            && let (Op::Create { .. }, Some(Outcome::Written { incarnation, version, .. })) =
-                (&command.op, outcomes.first())
+            && let (Op::Create { .. }, Outcome::Written { incarnation, version, .. }, Some(ended)) =
+                (&command.op, outcome, call.ended)
         {
             let at_risk = evidence.may_be_lost(command).then_some((*incarnation, *version));
             created.insert(&command.key, (ended, call.region, at_risk));

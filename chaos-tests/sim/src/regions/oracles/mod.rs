@@ -39,7 +39,7 @@ use super::{
     settling, story,
     workload::{Nature, Session},
 };
-use crate::{exemptions, oracles::Findings, plan::Losses};
+use crate::{exemptions, ledger::Told, oracles::Findings, plan::Losses};
 use sojourn_cluster::shards::staleness::STALE_MAX;
 use sojourn_core::{Command, Key, NamespaceId, Op, Outcome, RegionId, State, minted_ids};
 use std::{collections::BTreeMap, time::Duration};
@@ -65,6 +65,16 @@ pub struct Evidence<'a> {
 }
 
 impl Evidence<'_> {
+    /// The writes of which clients were told the outcome, each with its call and the number of that.
+    pub fn told(&self) -> impl Iterator<Item = (usize, &Call, &Command, &Outcome)> {
+        self.calls.iter().enumerate().filter_map(|(number, call)| match &call.asked {
+            Asked::Write { command, told: Told::Outcomes(outcomes) } => {
+                Some((number, call, &**command, outcomes.first()?))
+            }
+            _other => None,
+        })
+    }
+
     /// Whether what a client was told of a write may be missing where others act later. Not so where writes wait for other regions.
     pub fn may_be_lost(&self, command: &Command) -> bool {
         let Some(applied) = self.reference.acknowledged(command) else { return false };

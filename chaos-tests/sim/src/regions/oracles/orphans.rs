@@ -41,23 +41,18 @@ fn check_return(
         .filter(|settlement| settlement.at <= reconciled.at)
         .map(|settlement| (settlement.request, settlement))
         .collect();
-    let sum = settled.values().fold(Tally::default(), |sum, settlement| add(sum, settlement.tally));
+    let sum = total(settled.values());
     // A second round may have begun before the report of the first was agreed on, and may have found more.
     let first_at = |request| {
         evidence.reference.settlements.iter().find(|settlement| settlement.request == request).map(|first| first.at)
     };
-    let sum_until = |last: &Settlement| {
-        let earlier = settled.values().filter(|settlement| first_at(settlement.request) <= first_at(last.request));
-        earlier.fold(Tally::default(), |sum, settlement| add(sum, settlement.tally))
-    };
+    let sum_until =
+        |last: &Settlement| total(settled.values().filter(|it| first_at(it.request) <= first_at(last.request)));
     // An empty first round leaves no settlement. The second may then find only what the primary has already.
     let was_empty = *reported == Tally::default() && Tally { already_applied: 0, ..sum } == *reported;
     let is_first_round = was_empty || settled.values().any(|last| sum_until(last) == *reported);
     // A round that began under an earlier epoch has another origin, and its report is refused.
-    let sum_of = |origin| {
-        let round = settled.values().filter(|settlement| settlement.request.0 == origin);
-        round.fold(Tally::default(), |sum, settlement| add(sum, settlement.tally))
-    };
+    let sum_of = |origin| total(settled.values().filter(|settlement| settlement.request.0 == origin));
     let last = settled.values().max_by_key(|settlement| settlement.at);
     let is_last_round = last.is_some_and(|last| sum_of(last.request.0) == *reported);
     // A request can have a move reconciled that the successor has committed too. If the new home region then sends that very record,
@@ -65,7 +60,7 @@ fn check_return(
     let moves = settled.values().filter(|settlement| settlement.mine.iter().all(|(_, rank)| rank.1.home_epoch > 0));
     let known_moves: u64 = moves.map(|settlement| settlement.tally.already_applied).sum();
     let lacks_known_moves =
-        (1..=known_moves).any(|already_applied| add(*reported, Tally { already_applied, ..Tally::default() }) == sum);
+        (1..=known_moves).any(|known| Tally { already_applied: reported.already_applied + known, ..*reported } == sum);
     if sum != *reported && !is_first_round && !is_last_round && !lacks_known_moves {
         let (by, home) = (by.0, home.0);
         findings.report(format!(
@@ -174,13 +169,13 @@ fn written_after<'a>(evidence: &'a Evidence<'_>, reconciled: &Reconciled) -> BTr
     last
 }
 
-fn add(sum: Tally, more: Tally) -> Tally {
-    Tally {
+fn total<'a>(settlements: impl Iterator<Item = &'a &'a Settlement>) -> Tally {
+    settlements.map(|settlement| settlement.tally).fold(Tally::default(), |sum, more| Tally {
         already_applied: sum.already_applied + more.already_applied,
         merged: sum.merged + more.merged,
         fast_forwarded: sum.fast_forwarded + more.fast_forwarded,
         journaled: sum.journaled + more.journaled,
-    }
+    })
 }
 
 #[cfg(test)]

@@ -35,8 +35,7 @@ async fn play_once(player: &mut Player) -> Option<()> {
 
     faults::cut(&regions, &there, true, true);
     let written = deposed.write(nameless(&key, set(b"new", Expiry::Never)));
-    let (node, to) = (deposed.node.clone(), world.machines[new].id);
-    drop(deposed.life.spawn(async move { node.operator.transfer_leader(GroupName::Shard(shard), to).await }));
+    drop(deposed.clone().transfer_leader(GroupName::Shard(shard), world.machines[new].id));
     sleep(COPIED_WITHIN).await;
     faults::cut(&regions, &back, true, true);
     faults::cut(&regions, &there, true, false);

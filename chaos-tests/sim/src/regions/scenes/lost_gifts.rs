@@ -67,5 +67,5 @@ fn give(player: &mut Player, through: usize, key: Key, to: usize) {
     let Some(running) = player.node(through) else { return };
     let to = player.regions.all[to].seat.region;
     player.regions.history.ledger.note(format_args!("region {through} is asked to give {key:?} to {to:?}"));
-    drop(running.spawn(|node| async move { node.operator.move_session(key, to, false).await }));
+    drop(running.move_session(key, to));
 }

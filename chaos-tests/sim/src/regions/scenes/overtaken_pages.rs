@@ -95,11 +95,8 @@ async fn lead_apart(player: &mut Player, world: &Arc<World>, one: ShardId, other
     if world.leader(other)? == leader {
         let others: Vec<usize> = (0..world.machines.len()).filter(|number| *number != leader).collect();
         let target = world.machines[*others.choose(&mut player.rng)?].id;
-        let running = world.running(leader)?;
-        let node = running.node.clone();
         // Whether it has handed over shows below.
-        let _asked =
-            running.life.spawn(async move { node.operator.transfer_leader(GroupName::Shard(one), target).await }).await;
+        let _asked = world.running(leader)?.transfer_leader(GroupName::Shard(one), target).await;
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     (world.leader(one)? != world.leader(other)?).then_some(())

@@ -47,11 +47,6 @@ async fn change_leader(player: &Player, region: usize, key: &Key) -> Option<()> 
     let shard = world.slots().shard(key.slot());
     let old = world.leader(shard)?;
     let new = (old + 1) % world.machines.len();
-    let to = world.machines[new].id;
-    drop(
-        world
-            .running(old)?
-            .spawn(|node| async move { node.operator.transfer_leader(GroupName::Shard(shard), to).await }),
-    );
+    drop(world.running(old)?.transfer_leader(GroupName::Shard(shard), world.machines[new].id));
     timeout(PATIENCE, until(10, || world.leader(shard) == Some(new))).await.ok()
 }
