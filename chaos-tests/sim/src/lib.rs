@@ -129,13 +129,18 @@ fn catch_panics() {
     std::panic::set_hook(Box::new(|panic| PANICS.with(|panics| panics.borrow_mut().push(panic.to_string()))));
 }
 
+/// A runtime in virtual time.
+fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
+    tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build()
+}
+
 /// Runs one plan on the calling thread, which must not have run another.
 ///
 /// # Errors
 /// The runtime cannot be built.
 pub fn run_seed(plan: &Plan) -> std::io::Result<Report> {
     tasks::simulate(plan.seed);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build()?;
+    let runtime = runtime()?;
     let mut report = runtime.block_on(async {
         match plan.regions {
             _ if plan.forecasts => forecasts::play(plan).await,

@@ -3,27 +3,17 @@
 //! `scenario` draws a run from its seed, `cluster` starts the nodes, `faults` injects the fault, and `workload` sends requests over a
 //! `connection`. `contract` judges every reply, and `status` what operators are shown. Any finding fails the run.
 
-#[cfg(test)]
-mod application_keys;
 mod changes;
 mod cluster;
 mod connection;
 mod contract;
 mod faults;
 mod finding;
-#[cfg(test)]
-mod handovers;
-#[cfg(test)]
-mod ordinary_trouble;
-#[cfg(test)]
-mod partial_failures;
 pub mod prove;
 mod request;
 mod scenario;
 #[cfg(test)]
 mod scripted;
-#[cfg(test)]
-mod short_outages;
 mod status;
 mod workload;
 

@@ -1,18 +1,12 @@
 //! Locks and collections that applications keep beside their sessions, while their region is cut off.
 
-use super::{
-    scenario::seconds,
-    scripted::play_script,
-    short_outages::{User, is_failed_over},
-    *,
-};
-use futures::future::join_all;
+use super::*;
 
 /// Saves a cart if the lock is still held.
 const CHECKED_SAVE: &str = "EVAL if(redis.call('get',KEYS[1]))then(redis.call)('set',KEYS[2],'saved')end 2 $lock $cart";
 
-#[tokio::test(start_paused = true)]
-async fn a_save_that_has_checked_a_lock_survives_its_release() {
+#[test]
+fn a_save_that_has_checked_a_lock_survives_its_release() {
     let configure = |scenario: &mut Scenario| (scenario.lasts, scenario.shards) = (Some(seconds(6)), 1);
     play_script(Fault::RegionPartitioned, configure, async |run| {
         let user = async |(number, (save, lock)): (u32, (&str, &str))| {
@@ -31,12 +25,11 @@ async fn a_save_that_has_checked_a_lock_survives_its_release() {
             [(CHECKED_SAVE, "{#}lock"), (watched_save, "{#}lock"), (CHECKED_SAVE, "lock#"), (watched_save, "lock#")];
         join_all((0..).zip(cases.repeat(5)).map(user)).await;
         assert!(is_failed_over(run));
-    })
-    .await;
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn removing_the_last_member_erases_nothing_that_the_successor_has_acknowledged() {
+#[test]
+fn removing_the_last_member_erases_nothing_that_the_successor_has_acknowledged() {
     let configure = |scenario: &mut Scenario| (scenario.lasts, scenario.is_ack_geo) = (Some(seconds(7)), true);
     play_script(Fault::RegionPartitioned, configure, async |run| {
         let case = async |[first, remove, add, list]: [&str; 4]| {
@@ -54,28 +47,22 @@ async fn removing_the_last_member_erases_nothing_that_the_successor_has_acknowle
             ["HSET hash old 1", "HDEL hash old", "HSET hash new 1", "HKEYS hash"],
         ];
         join_all(cases.map(case)).await;
-    })
-    .await;
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_lock_that_was_taken_during_a_failover_is_local_again_after_the_failback() {
-    play_script(
-        Fault::RegionReturns,
-        |_| {},
-        async |run| {
-            let take_and_release = async || {
-                let (user, began) = (User::new(run), run.now());
-                assert_eq!([user.send("SET lock me NX EX 20").await, user.send("DEL lock").await], ["OK", "1"]);
-                run.now() - began
-            };
-            take_and_release().await;
-            run.until(run.scenario.fault_at + seconds(35)).await;
-            assert!(take_and_release().await > run.scenario.delay && is_failed_over(run));
-            run.until(run.scenario.fault_at + seconds(75)).await;
-            take_and_release().await;
-            assert!(take_and_release().await < run.scenario.delay);
-        },
-    )
-    .await;
+#[test]
+fn a_lock_that_was_taken_during_a_failover_is_local_again_after_the_failback() {
+    play(Fault::RegionReturns, async |run| {
+        let take_and_release = async || {
+            let (user, began) = (User::new(run), run.now());
+            assert_eq!([user.send("SET lock me NX EX 20").await, user.send("DEL lock").await], ["OK", "1"]);
+            run.now() - began
+        };
+        take_and_release().await;
+        run.until(run.scenario.fault_at + seconds(35)).await;
+        assert!(take_and_release().await > run.scenario.delay && is_failed_over(run));
+        run.until(run.scenario.fault_at + seconds(75)).await;
+        take_and_release().await;
+        assert!(take_and_release().await < run.scenario.delay);
+    });
 }

@@ -1,13 +1,6 @@
-//! Failures of a part of a region, and failovers that take longer than usual. The contract judges each reply too.
+//! Failures of a part of a region, and failovers that take longer than usual.  
 
-use super::{
-    connection::Connection,
-    request::{Home, Operation},
-    scenario::{Node, seconds},
-    scripted::play_script,
-    *,
-};
-use futures::future::join_all;
+use super::*;
 
 /// A user of the faulty region arrives elsewhere every half second, and so does a new one. None gets an error.
 async fn others_serve_everybody(run: &Arc<Run>) {
@@ -23,23 +16,19 @@ async fn others_serve_everybody(run: &Arc<Run>) {
     assert_eq!(join_all((0..24).map(user)).await, vec![Some("1".to_owned()); 24]);
 }
 
-fn briefly(scenario: &mut Scenario) {
-    (scenario.lasts, scenario.delay) = (Some(seconds(15)), Duration::from_millis(80));
+#[test]
+fn requests_wait_for_the_failover_of_a_region_that_cannot_receive() {
+    play_script(Fault::CannotReceive, briefly, others_serve_everybody);
 }
 
-#[tokio::test(start_paused = true)]
-async fn requests_wait_for_the_failover_of_a_region_that_cannot_receive() {
-    play_script(Fault::CannotReceive, briefly, others_serve_everybody).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn requests_wait_through_a_long_lease() {
+#[test]
+fn requests_wait_through_a_long_lease() {
     let configure = |scenario: &mut Scenario| (scenario.lasts, scenario.lease) = (Some(seconds(15)), seconds(10));
-    play_script(Fault::RegionKilled, configure, others_serve_everybody).await;
+    play_script(Fault::RegionKilled, configure, others_serve_everybody);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_long_lease_does_not_hold_up_shared_connections_for_longer() {
+#[test]
+fn a_long_lease_does_not_hold_up_shared_connections_for_longer() {
     let blocked_for = async |run: &Arc<Run>, node: Node| {
         let shared = Connection::to(run, node).into_multiplexed();
         run.until(run.scenario.fault_at).await;
@@ -54,16 +43,15 @@ async fn a_long_lease_does_not_hold_up_shared_connections_for_longer() {
         let others = Node::all().filter(|node| node.region != run.scenario.victim.region);
         let times = join_all(others.map(|node| blocked_for(run, node))).await;
         assert!(times.iter().all(|time| *time < Duration::from_millis(1_400)), "{times:?}");
-    })
-    .await;
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn an_isolated_node_leaves_service_until_it_has_peers_again() {
+#[test]
+fn an_isolated_node_leaves_service_until_it_has_peers_again() {
     let readiness = async |run: &Run| {
         for (second, isolated) in [(2, vec![run.scenario.victim]), (14, vec![run.scenario.victim]), (18, vec![])] {
             run.until(run.scenario.fault_at + seconds(second)).await;
-            let is_isolated = |node: &Node| run.cluster.running(*node).expect("up").node.host.health.is_isolated();
+            let is_isolated = |node: &Node| up(run, *node).node.host.health.is_isolated();
             assert_eq!(Vec::from_iter(Node::all().filter(is_isolated)), isolated, "after {second} s");
         }
     };
@@ -74,6 +62,5 @@ async fn an_isolated_node_leaves_service_until_it_has_peers_again() {
     };
     play_script(Fault::NodeIsolated, configure, async |run| {
         futures::join!(readiness(run), others_serve_everybody(run));
-    })
-    .await;
+    });
 }

@@ -1,45 +1,11 @@
-//! Fixed requests at fixed virtual times, for waits that the contract's bounds are too wide to notice.
+//! Waits that the contract's bounds are too wide to notice.
 
-use super::{
-    connection::Connection,
-    request::{Home, Operation},
-    scenario::Node,
-    *,
-};
-use crate::runner::SimArgs;
-use clap::{Args, Command, FromArgMatches};
-use futures::future::join_all;
+use super::*;
 use sojourn_cluster::backend::{Backend, Unavailable};
-use sojourn_core::{NodeId, Op, RegionId, ShardId, Slot, control::Phase, placement::GroupName, policy::Consistency};
-use sojourn_storage::env::tasks;
+use sojourn_core::{NodeId, Op, ShardId, Slot, placement::GroupName};
 
-/// Runs `script` from the start of a fault, in a cluster with default settings.
-async fn after(fault: Fault, script: impl AsyncFnOnce(&Arc<Run>)) {
-    let workload = async |run: &Arc<Run>| {
-        run.until(run.scenario.fault_at).await;
-        script(run).await;
-    };
-    play_script(fault, |_| {}, workload).await;
-}
-
-pub(super) async fn play_script(
-    fault: Fault,
-    configure: impl FnOnce(&mut Scenario),
-    script: impl AsyncFnOnce(&Arc<Run>),
-) {
-    let matches = SimArgs::augment_args(Command::new("sim")).get_matches_from(["sim", "--availability"]);
-    let plan = SimArgs::from_arg_matches(&matches).expect("valid arguments").plan(1, None, None);
-    tasks::simulate(plan.seed);
-    let mut rng = StdRng::seed_from_u64(plan.seed);
-    let mut scenario =
-        Scenario { consistency: Consistency::Strong, is_ack_geo: false, ..Scenario::draw(Some(fault), &mut rng) };
-    configure(&mut scenario);
-    let report = play_with(&plan, scenario, rng, script).await;
-    assert_eq!(report.violations.first().map(|violation| &violation.what), None);
-}
-
-#[tokio::test(start_paused = true)]
-async fn only_the_first_lookup_holds_up_a_shared_connection() {
+#[test]
+fn only_the_first_lookup_holds_up_a_shared_connection() {
     after(Fault::RegionFrozen, async |run| {
         let region = run.scenario.healthy_region();
         let (shared, own) = (Connection::multiplexed(run, region), Connection::new(run, region));
@@ -55,12 +21,11 @@ async fn only_the_first_lookup_holds_up_a_shared_connection() {
         assert_eq!(look_up(&own, "d").await, missing, "a user's own connection waits");
         sleep(Duration::from_secs(1)).await;
         assert_eq!(look_up(&shared, "e").await, missing, "lookups go on without the silent region");
-    })
-    .await;
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn no_lookup_fails_once_a_flapping_region_is_failed_over() {
+#[test]
+fn no_lookup_fails_once_a_flapping_region_is_failed_over() {
     after(Fault::Flapping, async |run| {
         let region = run.scenario.healthy_region();
         let shared = Connection::multiplexed(run, region);
@@ -72,12 +37,11 @@ async fn no_lookup_fails_once_a_flapping_region_is_failed_over() {
         };
         let failed_after = join_all((0..380).map(look_up)).await;
         assert_eq!(failed_after.into_iter().flatten().min(), None);
-    })
-    .await;
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn commands_that_move_keys_succeed_over_slow_links() {
+#[test]
+fn commands_that_move_keys_succeed_over_slow_links() {
     let script = async |run: &Arc<Run>| {
         run.until(run.scenario.fault_at).await;
         let rename = async |number: usize| {
@@ -91,11 +55,11 @@ async fn commands_that_move_keys_succeed_over_slow_links() {
         let took = join_all((0..9).map(rename)).await;
         assert!(took.iter().all(Option::is_some), "{took:?}");
     };
-    play_script(Fault::DelayJump, |scenario| scenario.is_ack_geo = true, script).await;
+    play_script(Fault::DelayJump, |scenario| scenario.is_ack_geo = true, script);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_handover_wastes_no_round_trip() {
+#[test]
+fn a_handover_wastes_no_round_trip() {
     let script = async |run: &Arc<Run>| {
         for (region, key) in [(0, "lost"), (1, "own")] {
             Connection::new(run, region).send(Operation::Login, Home::In(region), &format!("SET {key} 1")).await;
@@ -133,11 +97,11 @@ async fn a_handover_wastes_no_round_trip() {
         let round_trips = [opened - named, served - opened].map(|took| took.div_duration_f64(2 * run.scenario.delay));
         assert!(round_trips[0] < 4.0 && round_trips[1] < 1.9, "{round_trips:?}");
     };
-    play_script(Fault::RegionKilled, |scenario| (scenario.victim.region, scenario.shards) = (0, 1), script).await;
+    play_script(Fault::RegionKilled, |scenario| (scenario.victim.region, scenario.shards) = (0, 1), script);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_script_waits_for_its_turn_at_a_frozen_leader_only_until_the_election() {
+#[test]
+fn a_script_waits_for_its_turn_at_a_frozen_leader_only_until_the_election() {
     let script = async |run: &Arc<Run>| {
         run.until(run.scenario.fault_at + Duration::from_millis(10)).await;
         let other = Node::all_in(run.scenario.victim.region).find(|node| *node != run.scenario.victim);
@@ -148,13 +112,13 @@ async fn a_script_waits_for_its_turn_at_a_frozen_leader_only_until_the_election(
         assert!((300..2_500).contains(&waited.as_millis()), "{waited:?}");
     };
     // Each node leads one shard.
-    play_script(Fault::NodeFrozen, |scenario| scenario.shards = 3, script).await;
+    play_script(Fault::NodeFrozen, |scenario| scenario.shards = 3, script);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_lock_does_not_wait_for_a_lost_region_that_has_used_it() {
+#[test]
+fn a_lock_does_not_wait_for_a_lost_region_that_has_used_it() {
     let script = async |run: &Arc<Run>| {
-        let [lost, home, other] = [0, 1, 2].map(|steps| Connection::new(run, (run.scenario.victim.region + steps) % 3));
+        let [lost, home, other] = regions(run).map(|region| Connection::new(run, region));
         let send = |connection: &Connection, command| connection.send(Operation::Lock, Home::Anywhere, command);
         send(&home, "SET lock 1 NX EX 60").await;
         run.until(run.scenario.fault_at - Duration::from_secs(1)).await;
@@ -163,7 +127,18 @@ async fn a_lock_does_not_wait_for_a_lost_region_that_has_used_it() {
         let taken = timeout(Duration::from_millis(900), send(&other, "SET lock 1 NX EX 60")).await;
         assert_eq!(taken, Ok(Some(vec!["OK".to_owned()])));
     };
-    play_script(Fault::RegionKilled, |_| {}, script).await;
+    play(Fault::RegionKilled, script);
+}
+
+/// The leader of the first shard, as a node knows it.
+fn leader(run: &Run, node: Node) -> NodeId {
+    up(run, node).node.pipeline().topology().leader(ShardId(0)).expect("a leader").id
+}
+
+/// Holds up what a node sends to other regions.
+fn silence(run: &Run, node: Node) {
+    let remote = Node::all().filter(|other| other.region != node.region);
+    remote.for_each(|other| run.cluster.wan.hush(node.id(), other.id(), true));
 }
 
 /// The three regions, beginning with that of the fault.
@@ -171,8 +146,8 @@ fn regions(run: &Run) -> [usize; 3] {
     [0, 1, 2].map(|steps| (run.scenario.victim.region + steps) % 3)
 }
 
-#[tokio::test(start_paused = true)]
-async fn an_acknowledged_write_puts_the_next_one_in_no_doubt() {
+#[test]
+fn an_acknowledged_write_puts_the_next_one_in_no_doubt() {
     let script = async |run: &Arc<Run>| {
         let [lost, near, far] = regions(run);
         let user = async |number: usize| {
@@ -187,11 +162,11 @@ async fn an_acknowledged_write_puts_the_next_one_in_no_doubt() {
         };
         join_all((0..16).map(user)).await;
     };
-    play_script(Fault::RegionKilled, |_| {}, script).await;
+    play(Fault::RegionKilled, script);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_move_does_not_wait_for_requests_on_other_keys() {
+#[test]
+fn a_move_does_not_wait_for_requests_on_other_keys() {
     let script = async |run: &Arc<Run>| {
         let [lost, home, to] = regions(run);
         for (region, key) in [(lost, "slow"), (home, "{s}neighbour"), (home, "{s}moved")] {
@@ -208,16 +183,16 @@ async fn a_move_does_not_wait_for_requests_on_other_keys() {
         Connection::new(run, home).send(Operation::Write, Home::In(home), "SET {s}moved 2").await;
 
         let (key, to) = (crate::asking::key("{s}moved").expect("a key"), RegionId(to as u16));
-        let running = run.cluster.running(Node { region: home, machine: 0 }).expect("it is up");
-        let moving = running.spawn(|node| async move { node.operator.move_session(key, to, false).await });
+        let running = up(run, Node { region: home, machine: 0 });
+        let moving = running.move_session(key, to);
         assert!(matches!(timeout(Duration::from_secs(1), moving).await, Ok(Ok(Ok(_)))));
         sleep(Duration::from_secs(6)).await;
     };
-    play_script(Fault::RegionKilled, |scenario| scenario.shards = 1, script).await;
+    play_script(Fault::RegionKilled, |scenario| scenario.shards = 1, script);
 }
 
-#[tokio::test(start_paused = true)]
-async fn keys_move_between_two_other_regions_without_a_wasted_round_trip() {
+#[test]
+fn keys_move_between_two_other_regions_without_a_wasted_round_trip() {
     let script = async |run: &Arc<Run>| {
         let rename = async |number: usize| {
             let [client, source, target] = [0, 1, 2].map(|steps| Connection::new(run, (number + steps) % 3));
@@ -232,11 +207,11 @@ async fn keys_move_between_two_other_regions_without_a_wasted_round_trip() {
         let round_trips = join_all((0..6).map(rename)).await;
         assert!(round_trips.iter().all(|count| *count < 6.4), "{round_trips:?}");
     };
-    play_script(Fault::None, |scenario| scenario.delay = Duration::from_millis(250), script).await;
+    play_script(Fault::None, |scenario| scenario.delay = Duration::from_millis(250), script);
 }
 
-#[tokio::test(start_paused = true)]
-async fn each_region_gets_its_turn_at_a_contended_script() {
+#[test]
+fn each_region_gets_its_turn_at_a_contended_script() {
     let script = async |run: &Arc<Run>| {
         let client = async |region: usize, key: usize| {
             let connection = Connection::new(run, region);
@@ -256,12 +231,11 @@ async fn each_region_gets_its_turn_at_a_contended_script() {
         Fault::None,
         |scenario| (scenario.consistency, scenario.is_ack_geo) = (Consistency::Bounded, true),
         script,
-    )
-    .await;
+    );
 }
 
-#[tokio::test(start_paused = true)]
-async fn requests_leave_a_leader_that_hands_over_beside_a_frozen_node() {
+#[test]
+fn requests_leave_a_leader_that_hands_over_beside_a_frozen_node() {
     let script = async |run: &Arc<Run>| {
         let [region, other, _] = regions(run);
         let alive = Vec::from_iter(Node::all_in(region).filter(|node| *node != run.scenario.victim));
@@ -276,14 +250,10 @@ async fn requests_leave_a_leader_that_hands_over_beside_a_frozen_node() {
         }
         let transfer = async {
             run.until(run.scenario.fault_at + Duration::from_secs(15)).await;
-            let running = run.cluster.running(alive[0]).expect("it is up");
-            let topology = running.node.pipeline().topology();
-            let leader = topology.leader(ShardId(0)).expect("a leader").id;
+            let leader = leader(run, alive[0]);
             let to =
                 alive.iter().map(|node| NodeId(node.machine as u64 + 1)).find(|id| *id != leader).expect("a follower");
-            let group = GroupName::Shard(ShardId(0));
-            let transferred = running.spawn(|node| async move { node.operator.transfer_leader(group, to).await }).await;
-            assert!(matches!(transferred, Ok(Ok(()))));
+            assert!(matches!(up(run, alive[0]).transfer_leader(GroupName::Shard(ShardId(0)), to).await, Ok(Ok(()))));
         };
         // The transfer first waits a second for the frozen node's status.
         let reads =
@@ -297,11 +267,11 @@ async fn requests_leave_a_leader_that_hands_over_beside_a_frozen_node() {
     let configure = |scenario: &mut Scenario| {
         (scenario.consistency, scenario.shards, scenario.delay) = (Consistency::Local, 1, Duration::from_millis(250));
     };
-    play_script(Fault::NodeFrozen, configure, script).await;
+    play_script(Fault::NodeFrozen, configure, script);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_region_that_is_heard_through_a_relay_is_not_silent() {
+#[test]
+fn a_region_that_is_heard_through_a_relay_is_not_silent() {
     after(Fault::LinkCut, async |run| {
         let (home, visited) = (run.scenario.victim.region, run.scenario.healthy_region());
         sleep(Duration::from_secs(3)).await;
@@ -310,12 +280,11 @@ async fn a_region_that_is_heard_through_a_relay_is_not_silent() {
         let visitor = Connection::new(run, visited);
         let reply = timeout(Duration::from_secs(1), visitor.send(Operation::Write, Home::In(home), "INCR a")).await;
         assert_eq!(reply, Ok(Some(vec!["2".to_owned()])));
-    })
-    .await;
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_shared_connection_outlasts_the_start_of_a_distant_relay() {
+#[test]
+fn a_shared_connection_outlasts_the_start_of_a_distant_relay() {
     let script = async |run: &Arc<Run>| {
         let home = run.scenario.victim.region;
         let shared = Connection::multiplexed(run, run.scenario.healthy_region());
@@ -326,32 +295,25 @@ async fn a_shared_connection_outlasts_the_start_of_a_distant_relay() {
         };
         assert_eq!(join_all((0..30).map(visit)).await, vec![Some(vec!["2".to_owned()]); 30]);
     };
-    play_script(Fault::LinkCut, |scenario| scenario.delay = Duration::from_millis(200), script).await;
+    play_script(Fault::LinkCut, |scenario| scenario.delay = Duration::from_millis(200), script);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_node_that_resumes_without_a_lease_fails_no_request() {
+#[test]
+fn a_node_that_resumes_without_a_lease_fails_no_request() {
     let script = async |run: &Arc<Run>| {
         let region = run.scenario.victim.region;
         Connection::new(run, region).send(Operation::Login, Home::In(region), "SET a 0").await;
         run.until(run.scenario.fault_at + Duration::from_secs(2)).await;
-        let leader_at = |node| {
-            let topology = run.cluster.running(node).expect("it is up").node.pipeline().topology();
-            topology.leader(ShardId(0)).expect("a leader").id
-        };
-        let preferred = leader_at(run.scenario.victim);
+        let preferred = leader(run, run.scenario.victim);
         let [paused, other] = [2, 0].map(|steps| Node { region, machine: (preferred.0 as usize + steps) % 3 });
-        for remote in Node::all().filter(|node| node.region != region) {
-            run.cluster.wan.hush(paused.id(), remote.id(), true);
-        }
+        silence(run, paused);
         for is_frozen in [true, false] {
             run.cluster.regions[region].stop(paused.machine, is_frozen);
             sleep(Duration::from_millis(3_500)).await;
         }
-        assert_ne!(leader_at(other), preferred, "balancing waits for its lease");
+        assert_ne!(leader(run, other), preferred, "balancing waits for its lease");
 
-        let (running, group) = (run.cluster.running(other).expect("it is up"), GroupName::Shard(ShardId(0)));
-        let forced = running.spawn(|node| async move { node.operator.transfer_leader(group, preferred).await }).await;
+        let forced = up(run, other).transfer_leader(GroupName::Shard(ShardId(0)), preferred).await;
         assert!(matches!(forced, Ok(Ok(()))));
         let client = Connection::to(run, other);
         let reply = client.send(Operation::Lock, Home::In(region), "INCR a");
@@ -359,29 +321,24 @@ async fn a_node_that_resumes_without_a_lease_fails_no_request() {
         run.cluster.wan.heal();
         assert_eq!(reply.await, Some(vec!["1".to_owned()]));
     };
-    play_script(Fault::LinkCut, |scenario| (scenario.shards, scenario.delay) = (1, Duration::from_millis(80)), script)
-        .await;
+    play_script(Fault::LinkCut, |scenario| (scenario.shards, scenario.delay) = (1, Duration::from_millis(80)), script);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_full_disk_does_not_deny_a_write_whose_reply_was_lost() {
+#[test]
+fn a_full_disk_does_not_deny_a_write_whose_reply_was_lost() {
     let script = async |run: &Arc<Run>| {
         let [home, visited, _] = regions(run);
         Connection::new(run, home).send(Operation::Login, Home::In(home), "SET counter 0").await;
         run.until(run.scenario.fault_at).await;
-        let running = |node| run.cluster.running(node).expect("it is up");
         let key = crate::asking::key("counter").expect("a key");
         let command = crate::asking::nameless(&key, Op::Increment { by: 1 });
-        let traveller = running(Node { region: visited, machine: 0 });
+        let traveller = up(run, Node { region: visited, machine: 0 });
         let written = traveller.spawn(|node| async move { node.pipeline().write(vec![command]).await });
 
-        let topology = running(Node { region: home, machine: 0 }).node.pipeline().topology();
-        let leader = Node { region: home, machine: topology.leader(ShardId(0)).expect("a leader").id.0 as usize - 1 };
-        for remote in Node::all().filter(|node| node.region != home) {
-            run.cluster.wan.hush(leader.id(), remote.id(), true);
-        }
+        let leader = Node { region: home, machine: leader(run, Node { region: home, machine: 0 }).0 as usize - 1 };
+        silence(run, leader);
         sleep(2 * run.scenario.delay).await;
-        let log = running(leader).node.storage.log().clone();
+        let log = up(run, leader).node.storage.log().clone();
         let taken = Vec::from_iter(std::iter::from_fn(|| log.reserve(&[1 << 10], 48 << 10)));
 
         let outcomes = written.await.expect("it is up");
@@ -391,12 +348,11 @@ async fn a_full_disk_does_not_deny_a_write_whose_reply_was_lost() {
         let count = Connection::new(run, home).send(Operation::Read, Home::In(home), "GET counter").await;
         assert_eq!(count, Some(vec!["1".to_owned()]));
     };
-    play_script(Fault::None, |scenario| (scenario.shards, scenario.delay) = (1, Duration::from_millis(80)), script)
-        .await;
+    play_script(Fault::None, |scenario| (scenario.shards, scenario.delay) = (1, Duration::from_millis(80)), script);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_returning_region_saves_the_session_that_it_has_just_read() {
+#[test]
+fn a_returning_region_saves_the_session_that_it_has_just_read() {
     let script = async |run: &Arc<Run>| {
         let [home, other, _] = regions(run);
         let user = async |key: u32| {
@@ -417,8 +373,5 @@ async fn a_returning_region_saves_the_session_that_it_has_just_read() {
         let is_saved = |page: &(String, Option<String>)| *page == ("new".to_owned(), Some("OK".to_owned()));
         assert!(pages.len() >= 10 && pages.iter().all(is_saved), "{pages:?}");
     };
-    let configure = |scenario: &mut Scenario| {
-        (scenario.lasts, scenario.delay) = (Some(Duration::from_secs(15)), Duration::from_millis(80));
-    };
-    play_script(Fault::RegionPartitioned, configure, script).await;
+    play_script(Fault::RegionPartitioned, briefly, script);
 }
