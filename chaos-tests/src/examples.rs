@@ -3,7 +3,7 @@
 use anyhow::Context;
 use parking_lot::Mutex;
 use sojourn_test_kit::{
-    Child, Launch, client::admin::set_settings, cluster::Region, free_addresses, run, tool, wait_until, workspace,
+    Child, Launch, client::admin::set_settings, cluster::Region, free_addresses, installed, run, wait_until, workspace,
 };
 use std::{
     ffi::OsStr,
@@ -23,22 +23,14 @@ static INSTALLING: Mutex<()> = Mutex::new(());
 /// What developers install beside an example is not what it wants to have.
 const INSTALLED: [&str; 3] = ["node_modules", "venv", "__pycache__"];
 
-/// A copy of `deploy/examples/NAME` below `target`, where its packages may be put.
-///
-/// # Errors
-/// There is no such example.
-pub fn copy_of(name: &str) -> anyhow::Result<PathBuf> {
-    copy_from("deploy/examples", name)
-}
-
-/// The same of a directory in another one of the workspace.
+/// A copy below `target` of a directory of the workspace, where its packages may be put.
 ///
 /// # Errors
 /// There is no such directory.
-pub fn copy_from(above: &str, name: &str) -> anyhow::Result<PathBuf> {
-    let (to, _turn) = (workspace().join("target/examples").join(name), INSTALLING.lock());
-    copy(&workspace().join(above).join(name), &to)?;
-    Ok(to)
+pub fn copy_of(directory: &str) -> anyhow::Result<PathBuf> {
+    let (from, _turn) = (workspace().join(directory), INSTALLING.lock());
+    let to = workspace().join("target/examples").join(from.file_name().unwrap_or_default());
+    copy(&from, &to).map(|()| to)
 }
 
 fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
@@ -51,7 +43,7 @@ fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
             if fs::read(to.join(&name)).ok() != Some(fs::read(entry.path())?) {
                 fs::copy(entry.path(), to.join(name))?;
             }
-        } else if kind.is_dir() && !INSTALLED.iter().any(|installed| name == *installed) {
+        } else if kind.is_dir() && !INSTALLED.iter().any(|theirs| name == *theirs) {
             copy(&entry.path(), &to.join(name))?;
         }
     }
@@ -116,8 +108,7 @@ impl Shop {
     /// # Errors
     /// Node.js or npm is missing, or the packages cannot be had.
     pub fn install() -> anyhow::Result<Self> {
-        let needed = |name: &str| tool(name).with_context(|| format!("{name} is not installed"));
-        let (node, npm, directory) = (needed("node")?, needed("npm")?, copy_of("express")?);
+        let (node, npm, directory) = (installed("node")?, installed("npm")?, copy_of("deploy/examples/express")?);
         install_npm(&npm, &directory)?;
         Ok(Self { node, directory })
     }

@@ -20,7 +20,7 @@ use std::{
 const TAIL_LINES: usize = 30;
 
 /// What to start.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Launch {
     /// Names the process in messages and its log file.
     pub name: String,
@@ -39,14 +39,7 @@ pub struct Launch {
 impl Launch {
     /// Something to start in `directory`, without arguments yet.
     pub fn new(name: impl Into<String>, program: impl Into<PathBuf>, directory: impl Into<PathBuf>) -> Self {
-        Self {
-            name: name.into(),
-            program: program.into(),
-            arguments: Vec::new(),
-            environment: Vec::new(),
-            directory: directory.into(),
-            trace_syncs: false,
-        }
+        Self { name: name.into(), program: program.into(), directory: directory.into(), ..Self::default() }
     }
 
     /// Adds arguments.
@@ -201,6 +194,11 @@ impl Child {
         tail(&self.launch.log())
     }
 
+    /// The same under its name, to stand among those of others.
+    pub fn named_tail(&self) -> String {
+        format!("--- {}\n{}\n", self.name(), self.tail())
+    }
+
     /// How often it has synced a file since it started, where that is counted.
     pub fn syncs(&self) -> Option<u64> {
         let trace = self.launch.trace_syncs.then(|| fs::read(self.launch.trace()).ok())??;
@@ -215,8 +213,7 @@ impl Drop for Child {
         // It may have ended already.
         let _ended = self.kill();
         if std::thread::panicking() {
-            let shown = format!("--- the end of the log of {}\n{}\n", self.name(), self.tail());
-            let _unheard = io::Write::write_all(&mut io::stderr(), shown.as_bytes());
+            let _unheard = io::Write::write_all(&mut io::stderr(), self.named_tail().as_bytes());
         }
     }
 }
@@ -232,29 +229,25 @@ fn tail(log: &Path) -> String {
 mod tests {
     use super::*;
 
-    fn shell(directory: &Path, script: &str) -> Launch {
-        Launch::new("shell", "sh", directory).arguments(["-c", script])
+    /// A shell that has said "hello".
+    fn shell(directory: &Path, script: &str) -> Child {
+        let child = Child::start(Launch::new("shell", "sh", directory).arguments(["-c", script])).expect("started");
+        crate::until("the shell speaks", || child.tail().contains("hello"));
+        child
     }
 
     #[test]
     fn a_dropped_child_is_gone_and_its_log_stays() {
         let directory = tempfile::tempdir().expect("a directory");
-        let child = Child::start(shell(directory.path(), "echo hello; exec sleep 600")).expect("started");
-        let id = child.id();
-        crate::wait_until("the shell to speak", Duration::from_secs(60), || child.tail().contains("hello"))
-            .expect("heard");
-        drop(child);
+        let id = shell(directory.path(), "echo hello; exec sleep 600").id();
         assert!(!Path::new(&format!("/proc/{id}")).exists());
     }
 
     #[test]
     fn one_that_ignores_the_request_to_end_is_reported_with_its_log() {
         let directory = tempfile::tempdir().expect("a directory");
-        let mut child = Child::start(shell(directory.path(), "trap '' TERM; echo deaf; while :; do sleep 0.01; done"))
-            .expect("started");
-        crate::wait_until("the shell to speak", Duration::from_secs(60), || child.tail().contains("deaf"))
-            .expect("heard");
+        let mut child = shell(directory.path(), "trap '' TERM; echo hello; while :; do sleep 0.01; done");
         let error = child.terminate(Duration::from_millis(50)).expect_err("deaf").to_string();
-        assert!(error.contains("does not end") && error.contains("deaf"), "{error}");
+        assert!(error.contains("does not end") && error.contains("hello"), "{error}");
     }
 }

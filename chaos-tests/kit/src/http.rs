@@ -70,21 +70,19 @@ impl<'a> Request<'a> {
     pub fn until_done(&self, address: SocketAddr, refused_max: Duration) -> anyhow::Result<Response> {
         let began = Instant::now();
         loop {
-            let response = self.send(address)?;
-            if response.status == 200 {
-                return Ok(response);
+            let Response { status, cookie, body } = self.send(address)?;
+            if status == 200 {
+                return Ok(Response { status, cookie, body });
             }
-            let is_for_now = response.status == 503 && began.elapsed() < refused_max;
-            ensure!(
-                is_for_now,
-                "{} {} is answered with {}: {}",
-                self.method,
-                self.path,
-                response.status,
-                response.body
-            );
+            let is_for_now = status == 503 && began.elapsed() < refused_max;
+            ensure!(is_for_now, "{} {} is answered with {status}: {body}", self.method, self.path);
             thread::sleep(REFUSED_PAUSE);
         }
+    }
+
+    /// Sends it once. Fails as [`Request::send`] does, or unless the answer is 200.
+    pub fn ask(&self, address: SocketAddr) -> anyhow::Result<Response> {
+        self.until_done(address, Duration::ZERO)
     }
 }
 

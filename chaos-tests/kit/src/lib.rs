@@ -27,7 +27,7 @@ pub use child::{Child, Launch};
 pub use http::{Request, Response, http_get};
 pub use parallel::in_parallel;
 pub use ports::{free_addresses, free_ports};
-pub use programs::{Attended, Said, cargo, required, run, said, tool, workspace};
+pub use programs::{Attended, Said, build, cargo, installed, required, run, said, tool, workspace};
 pub use skipped::skip;
 pub use usage::{Usage, context_switches, cpu_times, forget_peak, usage};
 pub use waiting::{

@@ -28,6 +28,13 @@ pub fn cargo() -> Command {
     command
 }
 
+/// Has a `cargo build` make one program, and show its progress. Fails if it does not build.
+pub fn build(program: &str, cargo: &mut Command) -> anyhow::Result<()> {
+    let status = cargo.args(["--bin", program]).status().context("cannot run cargo")?;
+    ensure!(status.success(), "`{program}` does not build ({status})");
+    Ok(())
+}
+
 /// Another's program: from the folder that `SOJOURN_PEERS` names (default `target/peers`), from `PATH`, or from where Debian and
 /// `node/stores/tests/mongo-server.sh` put servers.
 pub fn tool(name: &str) -> Option<PathBuf> {
@@ -38,6 +45,11 @@ pub fn tool(name: &str) -> Option<PathBuf> {
     let places = std::iter::once(own).chain(env::split_paths(&path)).chain(servers);
     let places = places.chain(postgres.map(|version| version.path().join("bin")));
     places.map(|place| place.join(name)).find(|program| program.is_file())
+}
+
+/// The same, with an error that says where to get it.
+pub fn installed(name: &str) -> anyhow::Result<PathBuf> {
+    tool(name).with_context(|| format!("{name} is not installed; docs/internals/testing.md says what tests need"))
 }
 
 /// A program that `.ci/run` installs. Without it the test is [skipped](skip).

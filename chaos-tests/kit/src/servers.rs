@@ -1,13 +1,13 @@
 //! Servers of others, each on a free port and in a directory of its own.
 
-use crate::{Child, Launch, PATIENCE, free_addresses, tool, wait_until};
+use crate::{Child, Launch, PATIENCE, free_addresses, installed, wait_until};
 use anyhow::Context;
 use rustix::process::{Signal, getuid};
 use std::{
     fs,
     net::{SocketAddr, TcpStream},
     os::unix::fs::chown,
-    path::{Path, PathBuf},
+    path::Path,
 };
 use tempfile::TempDir;
 
@@ -185,8 +185,4 @@ pub fn unprivileged(name: &str, directory: &Path) -> anyhow::Result<Launch> {
         .arguments([format!("--reuid={NOBODY}"), format!("--regid={NOBODY}")])
         .arguments(["--clear-groups", "--pdeathsig=KILL", "--"])
         .arguments([program]))
-}
-
-fn installed(name: &str) -> anyhow::Result<PathBuf> {
-    tool(name).with_context(|| format!("{name} is not installed; docs/internals/testing.md says what tests need"))
 }

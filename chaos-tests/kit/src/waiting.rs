@@ -1,6 +1,6 @@
 //! Asking a server how it is, until it is as it should be.
 
-use anyhow::bail;
+use anyhow::Context;
 use std::{
     fmt::{Debug, Display},
     time::{Duration, Instant},
@@ -40,14 +40,7 @@ pub fn until_done<T>(what: &str, timeout: Duration, mut act: impl FnMut() -> any
 /// # Errors
 /// It did not hold in time.
 pub fn wait_until(what: &str, timeout: Duration, mut holds: impl FnMut() -> bool) -> anyhow::Result<()> {
-    let started = Instant::now();
-    while !holds() {
-        if started.elapsed() > timeout {
-            bail!("waited {timeout:?} in vain for {what}");
-        }
-        std::thread::sleep(PROBE_EVERY);
-    }
-    Ok(())
+    until_done(what, timeout, || holds().then_some(()).context("it is not so yet"))
 }
 
 /// A test waits until something holds.

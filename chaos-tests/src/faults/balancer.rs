@@ -132,9 +132,7 @@ pub struct Connection {
 impl Connection {
     /// One attempt. An error among the replies of `EXEC` fails it too. After a timeout, the connection must be dropped.
     pub async fn call(&mut self, command: &[&[u8]]) -> anyhow::Result<Reply> {
-        let mut input = Vec::with_capacity(2048);
-        let exchanged = timeout(CLIENT_TIMEOUT, exchange(&mut self.stream, &mut input, command)).await;
-        let reply = exchanged.ok().context("timeout")??;
+        let reply = timeout(CLIENT_TIMEOUT, exchange(&mut self.stream, command)).await.ok().context("timeout")??;
         let parts = if let Reply::Array(parts) = &reply { &parts[..] } else { std::slice::from_ref(&reply) };
         for part in parts {
             if let Reply::ServerError(error) = part {

@@ -4,11 +4,8 @@ use super::{apps::App, topology::Host};
 pub use crate::load::flood::Counts as Load;
 use parking_lot::{Mutex, MutexGuard};
 use serde::Serialize;
-use std::{
-    collections::BTreeMap,
-    sync::Arc,
-    time::{Instant, SystemTime, UNIX_EPOCH},
-};
+use sojourn_test_kit::history::now_ms;
+use std::{collections::BTreeMap, sync::Arc, time::Instant};
 
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct History {
@@ -184,8 +181,8 @@ pub struct Recorder {
 
 impl Recorder {
     pub fn start() -> Self {
-        let unix_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
-        Self { origin: Instant::now(), history: Arc::new(Mutex::new(History { unix_ms, ..History::default() })) }
+        let history = History { unix_ms: now_ms(), ..History::default() };
+        Self { origin: Instant::now(), history: Arc::new(Mutex::new(history)) }
     }
 
     pub fn now(&self) -> f64 {

@@ -168,15 +168,8 @@ impl Operator {
         let address = self.0.address(host, Port::Http);
         let sent = tokio::task::spawn_blocking(move || {
             let method = if body.is_some() { "POST" } else { "GET" };
-            Request { method, json: body.as_deref().unwrap_or_default(), timeout, ..Request::get(path) }.send(address)
+            Request { method, json: body.as_deref().unwrap_or_default(), timeout, ..Request::get(path) }.ask(address)
         });
-        let response = sent.await?.with_context(|| format!("node {host} does not answer {path}"))?;
-        ensure!(
-            response.status == 200,
-            "node {host} answers {path} with {}: {}",
-            response.status,
-            response.body.trim()
-        );
-        Ok(response.body)
+        Ok(sent.await?.with_context(|| format!("node {host} fails at {path}"))?.body)
     }
 }

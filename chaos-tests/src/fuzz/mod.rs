@@ -29,7 +29,7 @@ use targets::Target;
 /// Where inputs are put on which a parser fails.
 const FINDINGS: &str = "target/fuzz";
 
-/// Options of `fuzz`.
+/// Feeds every parser with broken input, of which none may panic.
 #[derive(Clone, Debug, Args)]
 pub struct FuzzArgs {
     /// For how many seconds to go on, shared by the targets.
@@ -123,9 +123,8 @@ fn build_with_coverage() -> anyhow::Result<PathBuf> {
 /// Only the program lies apart. Its dependencies are those of other builds, for which the whole workspace has to choose the features.
 fn build(cargo: &mut Command, directory: &str, program: &str) -> anyhow::Result<PathBuf> {
     let directory = workspace().join(FINDINGS).join(directory);
-    cargo.env("CARGO_BUILD_BUILD_DIR", workspace().join("target")).args(["--workspace", "--bin", program]);
-    let status = cargo.arg("--target-dir").arg(&directory).status().context("cannot run cargo")?;
-    ensure!(status.success(), "{program} does not build ({status})");
+    cargo.env("CARGO_BUILD_BUILD_DIR", workspace().join("target")).arg("--workspace");
+    sojourn_test_kit::build(program, cargo.arg("--target-dir").arg(&directory))?;
     Ok(directory.join("debug").join(program))
 }
 

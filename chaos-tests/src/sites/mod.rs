@@ -18,7 +18,7 @@ use crate::{
 use clap::Parser;
 use mix::{Kind, Mix};
 use sojourn_test_kit::{
-    client::admin::{AGREED_MAX, DEFAULT_NAMESPACE, change, request, wait_settings},
+    client::admin::{set_settings, wait_settings},
     cluster::{Cluster, Spec},
     servers::{self, Server},
 };
@@ -90,6 +90,6 @@ fn measure(args: &SitesArgs, setup: Setup, world: &mut Cluster) -> Figures {
 /// # Errors
 /// They do not agree in time.
 pub fn configure(world: &Cluster, settings: &[(&str, &str)]) -> anyhow::Result<()> {
-    request("PATCH", DEFAULT_NAMESPACE, &change(settings)).until_done(world.regions()[0].first().http, AGREED_MAX)?;
+    set_settings(world.regions()[0].nodes(), settings)?;
     world.regions().iter().try_for_each(|region| wait_settings(region.nodes(), settings))
 }

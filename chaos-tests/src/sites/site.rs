@@ -1,10 +1,10 @@
 //! Installs and starts the applications. Each has `POST /login`, `GET /` and `POST /logout`.
 
 use super::Setup;
-use crate::examples::{copy_from, install_npm, install_pip, start};
+use crate::examples::{copy_of, install_npm, install_pip, start};
 use anyhow::Context;
 use parking_lot::{Condvar, Mutex};
-use sojourn_test_kit::{Child, Launch, Request, Response, tool};
+use sojourn_test_kit::{Child, Launch, Request, Response, installed};
 use std::net::SocketAddr;
 
 /// A PHP process serves one request at a time. So many outlast a failover at 300 requests a second.
@@ -39,23 +39,21 @@ impl Framework {
 
     /// Installs its packages, and says how to start a process whose log has this name.
     fn launch(self, name: String) -> anyhow::Result<Launch> {
-        let needed =
-            |name: &str| tool(name).with_context(|| format!("{name} is not installed: run .ci/install --full"));
-        let directory = copy_from("chaos-tests/tests/real", "sites")?;
+        let directory = copy_of("chaos-tests/tests/real/sites")?;
         let node = |script: &str| {
-            install_npm(&needed("npm")?, &directory)?;
-            anyhow::Ok(Launch::new(&name, needed("node")?, &directory).arguments([script]))
+            install_npm(&installed("npm")?, &directory)?;
+            anyhow::Ok(Launch::new(&name, installed("node")?, &directory).arguments([script]))
         };
         match self {
             Self::Express => node("express.js"),
             Self::Fastify => node("fastify.js"),
             Self::BetterAuth => node("better-auth.js"),
             Self::Django => {
-                let python = install_pip(&needed("python3")?, &directory)?;
+                let python = install_pip(&installed("python3")?, &directory)?;
                 Ok(Launch::new(name, python, &directory).arguments(["django_site.py"]))
             }
             Self::Php => {
-                needed("php")?;
+                installed("php")?;
                 Ok(Launch::new(name, "sh", &directory).arguments(["-c", "exec php -q -S 127.0.0.1:$PORT index.php"]))
             }
         }
@@ -93,13 +91,13 @@ impl Site {
 
     pub(super) fn send(&self, request: &Request<'_>) -> anyhow::Result<Response> {
         if let [(only, _)] = self.processes[..] {
-            return request.send(only);
+            return request.ask(only);
         }
         let mut idle = self.idle.lock();
         self.freed.wait_while(&mut idle, |idle| idle.is_empty());
         let worker = idle.pop().context("no idle worker")?;
         drop(idle);
-        let response = request.send(worker);
+        let response = request.ask(worker);
         self.idle.lock().push(worker);
         self.freed.notify_one();
         response

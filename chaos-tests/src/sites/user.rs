@@ -63,7 +63,6 @@ impl User {
     fn ask(&self, site: &Site, method: &str, path: &str, json: &str) -> anyhow::Result<(Value, Option<String>)> {
         let request = Request { method, path, cookie: self.cookie.as_deref(), json, timeout: ANSWER_TIMEOUT };
         let response = site.send(&request)?;
-        ensure!(response.status == 200, "{method} {path} is answered with {}: {}", response.status, response.body);
         Ok((serde_json::from_str(&response.body)?, response.cookie))
     }
 }

@@ -6,7 +6,7 @@ use crate::{
     cluster::{Cluster, Node},
     wait_until,
 };
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use sojourn_admin::api::{Group, Member, Namespace, RegionStatus, Regions, Replica, Status};
@@ -36,9 +36,7 @@ pub fn request<'a>(method: &'a str, path: &'a str, json: &'a str) -> Request<'a>
 /// # Errors
 /// The node does not answer, or refuses.
 pub fn ask(http: SocketAddr, method: &str, path: &str, json: &str) -> anyhow::Result<String> {
-    let response = request(method, path, json).send(http)?;
-    ensure!(response.status == 200, "{method} {path} is answered with {}: {}", response.status, response.body);
-    Ok(response.body)
+    Ok(request(method, path, json).ask(http)?.body)
 }
 
 /// What a node shows at a path. Fails as [`ask`] does.

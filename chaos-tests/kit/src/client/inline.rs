@@ -23,12 +23,7 @@ impl Cluster {
 
     /// The same for one inline command; the first line of the answer, or its value.
     pub fn redis_at(&self, port: u16, line: &str) -> String {
-        let mut lines = self.send(port, &format!("{line}\r\n"));
-        let first = lines.next().expect("answered");
-        match first.strip_prefix('$').filter(|length| *length != "-1") {
-            Some(_length) => lines.next().expect("a value"),
-            None => first,
-        }
+        next_answer(&mut self.send(port, &format!("{line}\r\n")))
     }
 
     /// What a node answers once it does not refuse for now, as it may while a leader or another region is looked for.
@@ -93,4 +88,10 @@ impl Cluster {
             |size| *size == format!(":{count}"),
         );
     }
+}
+
+/// The first line of the next answer, or its value.
+pub(crate) fn next_answer(lines: &mut impl Iterator<Item = String>) -> String {
+    let first = lines.next().expect("answered");
+    if first.starts_with('$') && first != "$-1" { lines.next().expect("a value") } else { first }
 }

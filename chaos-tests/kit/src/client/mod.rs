@@ -2,7 +2,7 @@
 
 pub mod admin;
 pub mod cli;
-mod inline;
+pub(crate) mod inline;
 pub mod outcome;
 pub mod resp;
 pub mod transient;

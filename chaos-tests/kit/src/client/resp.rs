@@ -1,7 +1,7 @@
 //! As much of Redis's protocol as a client needs. The crate `redis` reads replies, except those that a load only glances at.
 
 use super::transient::is_unavailable;
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, bail};
 use redis::ServerError;
 use std::{
     io::Write,
@@ -9,7 +9,7 @@ use std::{
     thread,
     time::{Duration, Instant},
 };
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::AsyncWriteExt;
 
 pub use redis::Value as Reply;
 
@@ -41,6 +41,13 @@ pub fn encode(arguments: &[&[u8]], out: &mut Vec<u8>) {
     }
 }
 
+/// One command.
+pub fn encoded(arguments: &[&[u8]]) -> Vec<u8> {
+    let mut out = Vec::new();
+    encode(arguments, &mut out);
+    out
+}
+
 fn head(mark: char, number: usize, out: &mut Vec<u8>) {
     // A vector takes everything.
     let _written = write!(out, "{mark}{number}\r\n");
@@ -56,39 +63,13 @@ fn number(digits: &[u8]) -> Option<i64> {
     std::str::from_utf8(digits).ok()?.parse().ok()
 }
 
-/// The reply at the beginning of `bytes` and its length, once all of it is there.
-///
-/// # Errors
-/// What is not RESP2.
-fn decode(bytes: &[u8]) -> anyhow::Result<Option<(Reply, usize)>> {
-    let (mut length, mut lacking) = (0, 1);
-    while lacking > 0 {
-        let Some((part, part_length)) = glance(&bytes[length..])? else { return Ok(None) };
-        let items = if let Glance::Array(count) = part { count.max(0) } else { 0 };
-        (length, lacking) = (length + part_length, lacking - 1 + items);
-    }
-    Ok(Some((redis::parse_redis_value(&bytes[..length])?, length)))
-}
-
-/// Sends a command and waits for its reply. `input` has what was read from the stream and is not used yet.
+/// Sends a command and waits for its reply. No other reply may be due on the stream.
 ///
 /// # Errors
 /// The connection broke.
-pub async fn exchange(
-    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
-    input: &mut Vec<u8>,
-    arguments: &[&[u8]],
-) -> anyhow::Result<Reply> {
-    let mut out = Vec::new();
-    encode(arguments, &mut out);
-    stream.write_all(&out).await?;
-    loop {
-        if let Some((reply, length)) = decode(input)? {
-            input.drain(..length);
-            return Ok(reply);
-        }
-        ensure!(stream.read_buf(input).await? > 0, "the server closed the connection");
-    }
+pub async fn exchange(stream: &mut tokio::net::TcpStream, arguments: &[&[u8]]) -> anyhow::Result<Reply> {
+    stream.write_all(&encoded(arguments)).await?;
+    Ok(redis::parse_redis_value_async(&mut Default::default(), stream).await?)
 }
 
 /// A reply that load is checked by, without copying it.
@@ -153,10 +134,8 @@ impl Client {
     /// # Errors
     /// The connection broke, or no reply came in time.
     pub fn call(&mut self, arguments: &[&[u8]]) -> anyhow::Result<Reply> {
-        let mut out = Vec::new();
-        encode(arguments, &mut out);
         let mut stream = self.stream.take().map_or_else(|| open(self.address, self.timeout), Ok)?;
-        stream.write_all(&out)?;
+        stream.write_all(&encoded(arguments))?;
         let reply = redis::Parser::new().parse_value(&mut stream)?;
         self.stream = Some(stream);
         Ok(reply)
@@ -215,20 +194,7 @@ mod tests {
 
     #[test]
     fn a_command_is_written_as_redis_reads_it() {
-        let mut out = Vec::new();
-        encode(&[b"SET", b"k", b"0123456789"], &mut out);
-        assert_eq!(out, b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$10\r\n0123456789\r\n");
-    }
-
-    #[test]
-    fn replies_are_read_whole_or_not_at_all() {
-        let bytes = b"*3\r\n:7\r\n$2\r\nhi\r\n*1\r\n$-1\r\n";
-        for length in 0..bytes.len() {
-            assert_eq!(decode(&bytes[..length]).expect("sound"), None, "{length}");
-        }
-        let inner = Reply::Array(vec![Reply::Nil]);
-        let reply = Reply::Array(vec![Reply::Int(7), Reply::BulkString(b"hi".to_vec()), inner]);
-        assert_eq!(decode(bytes).expect("sound"), Some((reply, bytes.len())));
+        assert_eq!(encoded(&[b"SET", b"k", b"0123456789"]), b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$10\r\n0123456789\r\n");
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Finds the `sojourn` that is run, and never a stale one unnoticed.
 
-use crate::{cargo, workspace};
+use crate::{build, cargo, workspace};
 use anyhow::{Context, ensure};
 use std::{
     env, fs,
@@ -9,40 +9,10 @@ use std::{
     sync::Once,
 };
 
-/// How a binary was built.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Profile {
-    /// Quickly.
-    Debug,
-    /// For speed, and quickly all the same: what people run who build from source.
-    Release,
-    /// For speed alone: what packages hold, and what published figures are of.
-    Dist,
-}
-
-impl Profile {
-    /// The profile of this process.
-    fn own() -> Self {
-        let own = env::current_exe().ok().and_then(|program| Self::of(&program));
-        own.unwrap_or(if cfg!(debug_assertions) { Self::Debug } else { Self::Release })
-    }
-
-    /// The profile of a program that lies where cargo puts it; tests lie a folder further down.
-    pub fn of(program: &Path) -> Option<Self> {
-        let above = program.ancestors().skip(1).take(2).filter_map(Path::file_name);
-        above.filter_map(|name| Self::ALL.into_iter().find(|profile| name == profile.name())).next()
-    }
-
-    const ALL: [Self; 3] = [Self::Debug, Self::Release, Self::Dist];
-
-    /// Its name, and that of its folder.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Debug => "debug",
-            Self::Release => "release",
-            Self::Dist => "dist",
-        }
-    }
+/// The profile of a program that lies where cargo puts it; tests lie a folder further down. Published figures are of `dist`.
+pub fn profile_of(program: &Path) -> Option<&'static str> {
+    let mut above = program.ancestors().skip(1).take(2).filter_map(Path::file_name);
+    above.find_map(|name| ["debug", "release", "dist"].into_iter().find(|profile| name == *profile))
 }
 
 /// The `sojourn` binary: the one that `SOJOURN_BIN` names, or the workspace's own in the
@@ -67,26 +37,17 @@ pub fn sojourn_binary() -> anyhow::Result<PathBuf> {
         return Ok(given);
     }
     let target = env::var_os("CARGO_TARGET_DIR").map_or_else(|| workspace().join("target"), PathBuf::from);
-    let profile = Profile::own();
-    let binary = target.join(profile.name()).join("sojourn");
+    let own = env::current_exe().ok().and_then(|program| profile_of(&program));
+    let profile = own.unwrap_or(if cfg!(debug_assertions) { "debug" } else { "release" });
+    let binary = target.join(profile).join("sojourn");
     if !is_fresh(&binary) {
-        build(profile)?;
+        // It may take minutes, and whoever waits should know for what.
+        let _unread = writeln!(stderr(), "`sojourn` is older than its sources: it is built first");
+        // The whole workspace is named so that dependencies keep the features, and so the builds, that tests have.
+        let flags = ["--quiet", "--workspace", "--profile", if profile == "debug" { "dev" } else { profile }];
+        build("sojourn", cargo().arg("build").args(flags))?;
     }
     Ok(binary)
-}
-
-fn build(profile: Profile) -> anyhow::Result<()> {
-    // It may take minutes, and whoever waits should know for what.
-    let _unread = writeln!(stderr(), "`sojourn` is older than its sources: it is built first");
-    let mut command = cargo();
-    // The whole workspace is named so that dependencies keep the features, and so the builds, that tests have.
-    command.args(["build", "--quiet", "--workspace", "--bin", "sojourn"]);
-    if profile != Profile::Debug {
-        command.args(["--profile", profile.name()]);
-    }
-    let status = command.status().context("cannot run cargo")?;
-    ensure!(status.success(), "`sojourn` does not build ({status})");
-    Ok(())
 }
 
 /// All files of a directory and of those in it.

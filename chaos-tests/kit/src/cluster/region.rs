@@ -2,12 +2,12 @@
 
 use super::{Cluster, Node, READY_TIMEOUT, Spec, Supervisor, balance::is_status_balanced, layout::Layout};
 use crate::{
-    Child,
+    Child, Request,
     client::{
         admin::{self, standing},
         resp::Reply,
     },
-    http_get, until_done, wait_until,
+    until_done, wait_until,
 };
 use anyhow::{Context, bail, ensure};
 use rustix::process::Signal;
@@ -72,8 +72,7 @@ impl Region {
 
     /// The ends of the logs of its nodes.
     pub fn tails(&self) -> String {
-        let children = self.nodes.iter().filter_map(|node| node.child.as_ref());
-        children.map(|child| format!("--- {}\n{}\n", child.name(), child.tail())).collect()
+        self.nodes.iter().flat_map(|node| &node.child).map(Child::named_tail).collect()
     }
 
     /// Configures a node that joins through `member`.
@@ -125,9 +124,7 @@ impl Region {
     /// # Errors
     /// It does not answer.
     pub fn status(&self) -> anyhow::Result<Status> {
-        let (status, body) = http_get(self.running()?.http, "/v1/status")?;
-        ensure!(status == 200, "no status: {body}");
-        Ok(serde_json::from_str(&body)?)
+        Ok(serde_json::from_str(&Request::get("/v1/status").ask(self.running()?.http)?.body)?)
     }
 
     /// Its status, as soon as it is as it should be.
@@ -295,13 +292,9 @@ pub struct Lead {
 
 /// The first slot of the range that holds `slot`, and the port of its first node, see CLUSTER SLOTS.
 fn leader(slots: &Reply, slot: i64) -> Option<(i64, u16)> {
-    let Reply::Array(ranges) = slots else { return None };
-    ranges.iter().find_map(|range| {
-        let Reply::Array(range) = range else { return None };
-        let [Reply::Int(first), Reply::Int(last), Reply::Array(leader), ..] = range.as_slice() else {
-            return None;
-        };
-        let Some(Reply::Int(port)) = leader.get(1) else { return None };
+    slots.as_sequence()?.iter().find_map(|range| {
+        let [Reply::Int(first), Reply::Int(last), leader, ..] = range.as_sequence()? else { return None };
+        let Reply::Int(port) = leader.as_sequence()?.get(1)? else { return None };
         (*first..=*last).contains(&slot).then_some((*first, u16::try_from(*port).ok()?))
     })
 }

@@ -16,6 +16,8 @@ pub struct Done {
 pub struct Counts {
     /// Visits that were acknowledged.
     pub visits: u64,
+    /// Logouts that were acknowledged.
+    pub logouts: u64,
     /// Requests that failed; users try again at another node then.
     pub failures: u64,
     /// Requests that failed although one of the same user had failed just before. Those for which a node has looked for a leader for as
@@ -37,6 +39,7 @@ impl Counts {
     pub fn plus(self, other: Self) -> Self {
         Self {
             visits: self.visits + other.visits,
+            logouts: self.logouts + other.logouts,
             failures: self.failures + other.failures,
             failures_in_a_row: self.failures_in_a_row + other.failures_in_a_row,
             lost: self.lost + other.lost,

@@ -162,6 +162,7 @@ impl User {
                 return Err(Failure::Transient(error, sent.elapsed()));
             }
             (Operation::Save(_) | Operation::Update(_), Outcome::Done) => self.count_save(sent),
+            (Operation::Delete, Outcome::Done) => self.progress.lock().counts.logouts += 1,
             _ => {}
         }
         self.client = Some(client);

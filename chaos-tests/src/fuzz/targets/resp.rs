@@ -10,7 +10,7 @@ use sojourn_resp::{
     codec::{INLINE_BYTES_MAX, Parsed, Parser},
     rdb::{dump, restore},
 };
-use sojourn_test_kit::client::resp::encode;
+use sojourn_test_kit::client::resp::{encode, encoded};
 
 pub const TARGETS: &[Target] = &[
     Target::new("resp", "requests of Redis clients", requests, parse),
@@ -31,15 +31,9 @@ fn requests() -> Corpus {
         &[b"HSET", b"h", b"a", b"1", b"b", b"\r\n\0\xff"],
         &[b"MGET", b"a", b"b", b"c", b"d", b"e", b"f", b"g", b"h", b"i", b"j", b"k"],
     ];
-    let mut inputs: Vec<Vec<u8>> = requests.iter().map(|request| written(request)).collect();
+    let mut inputs: Vec<Vec<u8>> = requests.iter().map(|request| encoded(request)).collect();
     inputs.push(inputs.concat());
     Corpus { inputs, words: WORDS }
-}
-
-fn written(request: &[&[u8]]) -> Vec<u8> {
-    let mut out = Vec::new();
-    encode(request, &mut out);
-    out
 }
 
 fn lines() -> Corpus {

@@ -1,7 +1,11 @@
 //! What tests ask of a region and do to it behind the back of its clients.
 
 use super::{NODES, Region};
-use crate::{PATIENCE, client::transient::until_available, eventually};
+use crate::{
+    PATIENCE,
+    client::{inline::next_answer, transient::until_available},
+    eventually,
+};
 use sojourn_cluster::{
     admin::session_move::{Moved, NotMoved},
     backend::{
@@ -10,8 +14,8 @@ use sojourn_cluster::{
     },
 };
 use sojourn_core::{
-    Answer, Command, Condition, Expiry, Key, Life, NamespaceId, Op, Outcome, Projection, Query, RegionId, Request,
-    Rules, ShardId, Slot, SlotSet,
+    Answer, Command, Condition, Expiry, Key, Life, NamespaceId, Op, Outcome, Projection, Query, RegionId, Rules,
+    ShardId, Slot, SlotSet,
     change_stream::{Absorbed, Piece, Source, Span},
     policy::Policy,
     region::{DEFAULT_NAMESPACE, RegionCommand, RegionOutcome, RegionRefusal, RegionState},
@@ -83,8 +87,7 @@ impl Region {
         let (expiry, condition) = (Expiry::Default, Condition::Always);
         let set = Op::Set { value: Box::from(&b"v"[..]), expiry, condition, get: false, owner: None };
         for op in [set, Op::Destroy] {
-            let command =
-                Command { request: Request::default(), key: key(id), rules, touched: None, based_on: Vec::new(), op };
+            let command = Command::new(key(id), rules, op);
             let write = async || self.any().store.write(vec![command.clone()]).await.pop().expect("one");
             let outcome = until_available(write).await;
             assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
@@ -189,11 +192,7 @@ impl Region {
             BufReader::new(stream.try_clone().expect("twice")).lines().map(|line| line.expect("answered"));
         let mut ask = |line: &&str| {
             stream.write_all(format!("{line}\r\n").as_bytes()).expect("written");
-            let first = answers.next().expect("answered");
-            match first.strip_prefix('$').filter(|length| *length != "-1") {
-                Some(_length) => answers.next().expect("a value"),
-                None => first,
-            }
+            next_answer(&mut answers)
         };
         lines.iter().map(&mut ask).collect()
     }
