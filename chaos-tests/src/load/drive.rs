@@ -3,6 +3,7 @@
 use super::{
     keys::{Keys, key_of},
     net::runtime,
+    staggered::{CONNECTIONS_PER_NODE, PIPELINE},
     target::{Connection, Operation, Target},
     values::Values,
 };
@@ -34,7 +35,7 @@ pub enum Stop {
         /// What is.
         measured: Duration,
     },
-    /// After so many operations, all of which are measured.
+    /// After so many operations, rounded up to whole pipelines. All are measured.
     Operations(u64),
 }
 
@@ -49,7 +50,7 @@ pub struct Load {
     pub values: Values,
     /// How many connections ask at a time.
     pub connections: usize,
-    /// How many operations a connection sends before it waits. Each counts with the latency of all. Only for [`Stop::After`].
+    /// How many operations a connection sends before it waits. Each counts with the latency of all.
     pub pipeline: u64,
 }
 
@@ -72,6 +73,13 @@ impl Load {
 pub fn fill(target: &Target, sessions: Range<u64>, value_bytes: usize, connections: usize) -> anyhow::Result<Measured> {
     let load = Load::new(Operation::Create, Keys::Counting(sessions.start), value_bytes, connections);
     load.run(target, Stop::Operations(sessions.end - sessions.start), || {})
+}
+
+/// Creates at least so many sessions from number 0 on, in pipelines. Returns how many. Fails as [`Load::run`] does.
+pub fn fill_pipelined(target: &Target, sessions: u64, values: Values) -> anyhow::Result<u64> {
+    let connections = CONNECTIONS_PER_NODE * target.addresses.len();
+    let load = Load { operation: Operation::Create, keys: Keys::Counting(0), values, connections, pipeline: PIPELINE };
+    Ok(load.run(target, Stop::Operations(sessions), || {})?.operations)
 }
 
 /// What was measured.
@@ -188,7 +196,7 @@ async fn work(shared: &Shared<'_>, mut connection: Connection, seed: u64) -> any
     let mut sessions = Vec::new();
     loop {
         let begun = shared.begun.get();
-        if shared.stop == Stop::Operations(begun) {
+        if matches!(shared.stop, Stop::Operations(all) if begun >= all) {
             return Ok(());
         }
         shared.begun.set(begun + load.pipeline);
@@ -199,7 +207,7 @@ async fn work(shared: &Shared<'_>, mut connection: Connection, seed: u64) -> any
         if shared.is_over(asked) {
             return Ok(());
         }
-        let refused = connection.until_all_done(load.operation, &sessions).await?;
+        let refused = connection.until_done(load.operation, &sessions).await?;
         shared.refused.set(shared.refused.get() + refused);
         shared.note(asked, Instant::now())?;
     }

@@ -14,8 +14,9 @@ use tonic::{
 };
 use tonic_prost::ProstCodec;
 
+/// A `PutRequest`. Without a value, it is the `RangeRequest` for its key.
 #[derive(Clone, PartialEq, prost::Message)]
-struct PutRequest {
+struct KeyRequest {
     #[prost(bytes = "bytes", tag = "1")]
     key: Bytes,
     #[prost(bytes = "bytes", tag = "2")]
@@ -23,21 +24,9 @@ struct PutRequest {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct RangeRequest {
-    #[prost(bytes = "bytes", tag = "1")]
-    key: Bytes,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct KeyValue {
-    #[prost(bytes = "bytes", tag = "5")]
-    value: Bytes,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
 struct RangeResponse {
-    #[prost(message, repeated, tag = "2")]
-    kvs: Vec<KeyValue>,
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    kvs: Vec<Bytes>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -83,33 +72,24 @@ impl EtcdConnection {
 
     /// Writes a session.
     pub async fn put(&mut self, key: &[u8; KEY_BYTES], value: &[u8]) -> anyhow::Result<()> {
-        let request = PutRequest { key: Bytes::copy_from_slice(key), value: Bytes::copy_from_slice(value) };
+        let request = KeyRequest { key: Bytes::copy_from_slice(key), value: Bytes::copy_from_slice(value) };
         self.call(PUT, request).await
     }
 
     /// Reads a session.
     pub async fn get(&mut self, key: &[u8; KEY_BYTES]) -> anyhow::Result<()> {
-        let response: RangeResponse = self.call(RANGE, RangeRequest { key: Bytes::copy_from_slice(key) }).await?;
+        let request = KeyRequest { key: Bytes::copy_from_slice(key), value: Bytes::new() };
+        let response: RangeResponse = self.call(RANGE, request).await?;
         ensure!(response.kvs.len() == 1, "a session that was written is not there");
         Ok(())
     }
 }
 
-/// What a member is to its cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EtcdRole {
-    /// It leads.
-    Leader,
-    /// Another one does.
-    Follower,
-}
-
-/// Asks a member; none while it knows no leader.
+/// Whether a member leads; none while it knows no leader.
 ///
 /// # Errors
 /// It does not answer.
-pub async fn role(address: SocketAddr) -> anyhow::Result<Option<EtcdRole>> {
+pub async fn leads(address: SocketAddr) -> anyhow::Result<Option<bool>> {
     let StatusResponse { header, leader } = EtcdConnection::open(address).await?.call(STATUS, ()).await?;
-    let role = if leader == header.unwrap_or_default().member_id { EtcdRole::Leader } else { EtcdRole::Follower };
-    Ok((leader != 0).then_some(role))
+    Ok((leader != 0).then_some(leader == header.unwrap_or_default().member_id))
 }

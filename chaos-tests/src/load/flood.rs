@@ -4,7 +4,7 @@ use anyhow::ensure;
 use bytes::Bytes;
 use futures::future::try_join_all;
 use serde::Serialize;
-use sojourn_test_kit::client::resp::{Glance, encode, glance};
+use sojourn_test_kit::client::resp::{Glance, encode, encoded, glance};
 use std::{mem::take, time::Duration};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -41,9 +41,7 @@ pub struct Batch {
 
 impl Batch {
     pub fn of(command: &[&[u8]]) -> Self {
-        let mut bytes = Vec::new();
-        encode(command, &mut bytes);
-        Self { bytes: bytes.into(), requests: 1 }
+        Self { bytes: encoded(command).into(), requests: 1 }
     }
 
     /// Saves of sessions with these keys and values.

@@ -16,13 +16,13 @@ mod steady;
 mod target;
 mod values;
 
-pub use drive::{Load, Measured, Stop, fill};
-pub use etcd::{EtcdRole, role as etcd_role};
+pub use drive::{Load, Measured, Stop, fill, fill_pipelined};
+pub use etcd::leads as etcd_leads;
 pub use keys::{Distribution, KEY_BYTES, Keys, key_of};
 pub use nats::create_bucket as create_nats_bucket;
 pub(crate) use net::{connect, runtime};
 pub use resp::Login;
-pub use staggered::{fill_pipelined, fill_staggered};
+pub use staggered::fill_staggered;
 pub use steady::{DELAYED_MS, Delays, Done, Going, steady, took_ms};
-pub use target::{Confirm, Connection, Operation, Protocol, Target};
+pub use target::{Confirm, Connection, Operation, Protocol, Session, Target};
 pub use values::Values;

@@ -43,24 +43,15 @@ impl NatsConnection {
             r#"{"verbose":false,"pedantic":false,"headers":true,"no_responders":true,"lang":"rust","version":"1"}"#;
         let greeting = format!("CONNECT {hello}\r\nSUB {} 1\r\nPING\r\n", connection.inbox);
         connection.stream.write_all(greeting.as_bytes()).await?;
-        while connection.line().await? != "PONG" {}
+        while !connection.input.windows(6).any(|line| line == b"PONG\r\n") {
+            connection.fill().await?;
+        }
         Ok(connection)
     }
 
     async fn fill(&mut self) -> anyhow::Result<()> {
         ensure!(self.stream.read_buf(&mut self.input).await? > 0, "the server closed the connection");
         Ok(())
-    }
-
-    async fn line(&mut self) -> anyhow::Result<String> {
-        loop {
-            if let Some(end) = self.input.windows(2).position(|pair| pair == b"\r\n") {
-                let line = String::from_utf8_lossy(&self.input[..end]).into_owned();
-                self.input.drain(..end + 2);
-                return Ok(line);
-            }
-            self.fill().await?;
-        }
     }
 
     /// Publishes `payload` to `subject` and says where the answer is in the buffer, until the next request.
@@ -96,18 +87,6 @@ impl NatsConnection {
             }
             at = end + 2;
         }
-    }
-
-    /// Asks JetStream's API with JSON.
-    ///
-    /// # Errors
-    /// It refuses, or nobody answers.
-    pub async fn ask(&mut self, subject: &str, json: &str) -> anyhow::Result<String> {
-        let place = self.request([subject.as_bytes(), b""], json.as_bytes()).await?;
-        let answer = String::from_utf8_lossy(&self.input[place]).into_owned();
-        ensure!(!answer.as_bytes().starts_with(NO_RESPONDERS), "nobody answers {subject}");
-        ensure!(!answer.contains(r#""error":"#), "refused: {answer}");
-        Ok(answer)
     }
 
     /// As [`NatsConnection::request`], about a session.
@@ -151,7 +130,9 @@ pub async fn create_bucket(address: SocketAddr) -> anyhow::Result<()> {
         r#"{{"name":"{BUCKET}","subjects":["{SUBJECTS}>"],"retention":"limits","storage":"file","num_replicas":3,"max_msgs_per_subject":1,"max_consumers":-1,"max_msgs":-1,"max_bytes":-1,"max_age":0,"discard":"new","allow_direct":true,"allow_rollup_hdrs":true,"deny_delete":true}}"#
     );
     let mut connection = NatsConnection::open(address).await?;
-    connection.ask(&format!("$JS.API.STREAM.CREATE.{BUCKET}"), &config).await?;
+    let place = connection.request([b"$JS.API.STREAM.CREATE.", BUCKET.as_bytes()], config.as_bytes()).await?;
+    let answer = String::from_utf8_lossy(&connection.input[place]).into_owned();
+    ensure!(!answer.as_bytes().starts_with(NO_RESPONDERS) && !answer.contains(r#""error":"#), "refused: {answer}");
     // The bucket's own leader may not be there yet.
     connection.put(b"ready", b"").await
 }

@@ -3,7 +3,7 @@
 use super::{
     keys::KEY_BYTES,
     net::connect,
-    target::{Confirm, Operation, Refused},
+    target::{Confirm, Operation, Protocol, Session},
 };
 use anyhow::{bail, ensure};
 use sojourn_test_kit::client::{
@@ -11,14 +11,11 @@ use sojourn_test_kit::client::{
     transient::is_unavailable,
 };
 use std::{fmt, net::SocketAddr};
-use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
-    net::TcpStream,
-};
-use tokio_rustls::{TlsConnector, client::TlsStream, rustls::pki_types::ServerName};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio_rustls::{TlsConnector, rustls::pki_types::ServerName};
 
 /// A day, as sessions have it.
-pub(super) const LIFETIME_S: u64 = 86_400;
+const LIFETIME_S: u64 = 86_400;
 
 /// How long a replica may take before a write counts as failed.
 const CONFIRM_MS: &[u8] = b"60000";
@@ -40,9 +37,12 @@ impl fmt::Debug for Login {
     }
 }
 
+trait Stream: AsyncRead + AsyncWrite + Unpin {}
+impl<S: AsyncRead + AsyncWrite + Unpin> Stream for S {}
+
 /// A connection that asks one thing after another.
-pub struct RespConnection<S = TcpStream> {
-    stream: S,
+pub struct RespConnection {
+    stream: Box<dyn Stream>,
     out: Vec<u8>,
     input: Vec<u8>,
     confirm: Confirm,
@@ -51,178 +51,91 @@ pub struct RespConnection<S = TcpStream> {
 }
 
 impl RespConnection {
-    /// Connects.
-    pub async fn open(address: SocketAddr, confirm: Confirm) -> anyhow::Result<Self> {
-        Ok(Self::over(connect(address).await?, confirm))
-    }
-}
-
-impl RespConnection<TlsStream<TcpStream>> {
-    /// Connects over TLS and logs in.
-    pub async fn log_in(address: SocketAddr, Login { user, password, tls }: &Login) -> anyhow::Result<Self> {
-        let stream = connect(address).await?;
-        let mut connection = Self::over(tls.connect(ServerName::from(address.ip()), stream).await?, Confirm::None);
-        encode(&[b"AUTH", user.as_bytes(), password.as_bytes()], &mut connection.out);
-        connection.send().await?;
-        connection.answer(|reply| ensure_is(reply, reply == Glance::Ok)).await?;
-        Ok(connection)
-    }
-}
-
-impl<S: AsyncRead + AsyncWrite + Unpin> RespConnection<S> {
-    fn over(stream: S, confirm: Confirm) -> Self {
+    /// Connects, and logs in over TLS if the protocol says so.
+    pub async fn open(address: SocketAddr, protocol: &Protocol) -> anyhow::Result<Self> {
+        let confirm = if let Protocol::Resp(confirm) = protocol { *confirm } else { Confirm::None };
+        let lifetime_s = if let Protocol::Expiring(seconds) = protocol { *seconds } else { LIFETIME_S }.to_string();
         let (out, input) = (Vec::with_capacity(64 << 10), Vec::with_capacity(64 << 10));
-        Self { stream, out, input, confirm, lifetime_s: LIFETIME_S.to_string(), views: 0 }
-    }
-
-    /// The same connection, which gives sessions another lifetime.
-    pub fn expiring(self, lifetime_s: u64) -> Self {
-        Self { lifetime_s: lifetime_s.to_string(), ..self }
+        let mut connection =
+            Self { stream: Box::new(connect(address).await?), out, input, confirm, lifetime_s, views: 0 };
+        if let Protocol::Secured(Login { user, password, tls }) = protocol {
+            connection.stream = Box::new(tls.connect(ServerName::from(address.ip()), connection.stream).await?);
+            encode(&[b"AUTH", user.as_bytes(), password.as_bytes()], &mut connection.out);
+            ensure!(connection.exchange(1, |reply| reply == Glance::Ok).await? == 0, "the login was refused");
+        }
+        Ok(connection)
     }
 
     /// Writes sessions in one pipeline, each with its deadline in ms since the Unix epoch. Returns whether none was refused for now.
     pub async fn set_all(&mut self, sessions: &[([u8; KEY_BYTES], &[u8], u64)]) -> anyhow::Result<bool> {
-        self.out.clear();
         for (key, value, deadline_ms) in sessions {
             encode(&[b"SET", key, value, b"PXAT", deadline_ms.to_string().as_bytes()], &mut self.out);
         }
-        self.send().await?;
-        Ok(self.answers(sessions.len(), |reply| reply == Glance::Ok).await? == 0)
+        Ok(self.write(sessions.len(), |reply| reply == Glance::Ok).await? == 0)
     }
 
-    /// Reads or writes sessions in one pipeline, whose writes are confirmed together. Returns how many were refused for now.
-    pub async fn pipeline(
-        &mut self,
-        operation: Operation,
-        sessions: &[([u8; KEY_BYTES], &[u8])],
-    ) -> anyhow::Result<u64> {
-        self.out.clear();
-        if operation == Operation::Get {
+    /// Does an operation on sessions in one pipeline, whose writes are confirmed together. Returns how many were refused for now.
+    pub async fn perform(&mut self, operation: Operation, sessions: &[Session<'_>]) -> anyhow::Result<u64> {
+        self.views += u64::from(operation == Operation::View);
+        let only_writes = matches!(operation, Operation::Create | Operation::Update);
+        if !only_writes {
             sessions.iter().for_each(|(key, _)| encode(&[b"GET", key], &mut self.out));
-            self.send().await?;
-            return self.answers(sessions.len(), |reply| matches!(reply, Glance::Bytes(_))).await;
-        }
-        for (key, value) in sessions {
-            encode(&[b"SET", key, value, b"EX", self.lifetime_s.as_bytes()], &mut self.out);
-        }
-        self.send_writes().await?;
-        let refused = self.answers(sessions.len(), |reply| reply == Glance::Ok).await?;
-        self.confirmation().await.map(|()| refused)
-    }
-
-    /// Waits for so many replies. Returns how many are refusals for now.
-    async fn answers(&mut self, count: usize, is_expected: fn(Glance<'_>) -> bool) -> anyhow::Result<u64> {
-        let mut refused = 0;
-        for _ in 0..count {
-            match self.answer(|reply| ensure_is(reply, is_expected(reply))).await {
-                Err(error) if error.is::<Refused>() => refused += 1,
-                answered => answered?,
+            let is_expected = |reply: Glance<'_>| match operation {
+                Operation::Miss => reply == Glance::Nothing,
+                _ => matches!(reply, Glance::Bytes(_)),
+            };
+            let refused = self.exchange(sessions.len(), is_expected).await?;
+            if refused > 0 || matches!(operation, Operation::Get | Operation::Miss) {
+                return Ok(refused);
             }
         }
-        Ok(refused)
-    }
-
-    async fn send(&mut self) -> anyhow::Result<()> {
-        self.stream.write_all(&self.out).await?;
-        // Only TLS keeps something back.
-        Ok(self.stream.flush().await?)
-    }
-
-    /// Writes a session.
-    pub async fn set(&mut self, key: &[u8; KEY_BYTES], value: &[u8]) -> anyhow::Result<()> {
-        self.out.clear();
-        encode(&[b"SET", key, value, b"EX", self.lifetime_s.as_bytes()], &mut self.out);
-        self.write(Glance::Ok).await
-    }
-
-    /// See [`super::Operation::View`].
-    pub async fn view(&mut self, key: &[u8; KEY_BYTES], value: &[u8]) -> anyhow::Result<()> {
-        self.views += 1;
-        if !self.views.is_multiple_of(10) {
-            return self.extend(key).await;
+        let saves = only_writes || operation == Operation::View && self.views.is_multiple_of(10);
+        let lifetime_s = self.lifetime_s.as_bytes();
+        for (key, value) in sessions {
+            let command: &[&[u8]] =
+                if saves { &[b"SET", key, value, b"EX", lifetime_s] } else { &[b"EXPIRE", key, lifetime_s] };
+            encode(command, &mut self.out);
         }
-        self.get(key).await?;
-        self.set(key, value).await
+        self.write(sessions.len(), |reply| reply == if saves { Glance::Ok } else { Glance::Number(1) }).await
     }
 
-    /// Reads a session and extends it.
-    pub async fn extend(&mut self, key: &[u8; KEY_BYTES]) -> anyhow::Result<()> {
-        self.get(key).await?;
-        self.out.clear();
-        encode(&[b"EXPIRE", key, self.lifetime_s.as_bytes()], &mut self.out);
-        self.write(Glance::Number(1)).await
-    }
-
-    /// Sends the encoded write, and waits until it counts as done.
-    async fn write(&mut self, expected: Glance<'_>) -> anyhow::Result<()> {
-        self.send_writes().await?;
-        self.answer(|reply| ensure_is(reply, reply == expected)).await?;
-        self.confirmation().await
-    }
-
-    async fn send_writes(&mut self) -> anyhow::Result<()> {
+    /// As [`Self::exchange`] for writes, and waits until they count as done.
+    async fn write(&mut self, count: usize, is_expected: impl Fn(Glance<'_>) -> bool) -> anyhow::Result<u64> {
         match self.confirm {
-            Confirm::None => {}
+            Confirm::None => return self.exchange(count, is_expected).await,
             Confirm::Received => encode(&[b"WAIT", b"1", CONFIRM_MS], &mut self.out),
             Confirm::Synced => encode(&[b"WAITAOF", b"1", b"1", CONFIRM_MS], &mut self.out),
         }
-        self.send().await
+        let refused = self.exchange(count, is_expected).await?;
+        // `WAITAOF` answers an array of two: synced here, and by how many replicas.
+        let parts = if self.confirm == Confirm::Synced { 3 } else { 1 };
+        Ok(refused + self.answers(parts, |reply| matches!(reply, Glance::Array(2) | Glance::Number(1..))).await?)
     }
 
-    async fn confirmation(&mut self) -> anyhow::Result<()> {
-        match self.confirm {
-            Confirm::None => Ok(()),
-            Confirm::Received => self.replicas().await,
-            Confirm::Synced => {
-                // An array of two: synced here, and by how many replicas.
-                self.answer(|reply| ensure_is(reply, reply == Glance::Array(2))).await?;
-                self.answer(|reply| ensure_is(reply, reply == Glance::Number(1))).await?;
-                self.replicas().await
-            }
-        }
-    }
-
-    async fn replicas(&mut self) -> anyhow::Result<()> {
-        self.answer(|reply| ensure_is(reply, matches!(reply, Glance::Number(count) if count >= 1))).await
-    }
-
-    /// Reads a session.
-    pub async fn get(&mut self, key: &[u8; KEY_BYTES]) -> anyhow::Result<()> {
-        self.read(key, |reply| matches!(reply, Glance::Bytes(_))).await
-    }
-
-    /// Reads a key that does not exist.
-    pub async fn miss(&mut self, key: &[u8; KEY_BYTES]) -> anyhow::Result<()> {
-        self.read(key, |reply| reply == Glance::Nothing).await
-    }
-
-    async fn read(&mut self, key: &[u8; KEY_BYTES], is_expected: fn(Glance<'_>) -> bool) -> anyhow::Result<()> {
+    /// Sends what is encoded, and waits for so many replies. Returns how many are refusals for now.
+    async fn exchange(&mut self, count: usize, is_expected: impl Fn(Glance<'_>) -> bool) -> anyhow::Result<u64> {
+        self.stream.write_all(&self.out).await?;
         self.out.clear();
-        encode(&[b"GET", key], &mut self.out);
-        self.send().await?;
-        self.answer(|reply| ensure_is(reply, is_expected(reply))).await
+        // Only TLS keeps something back.
+        self.stream.flush().await?;
+        self.answers(count, is_expected).await
     }
 
-    /// Waits for one reply, looks at it and forgets it.
-    async fn answer(&mut self, look: impl Fn(Glance<'_>) -> anyhow::Result<()>) -> anyhow::Result<()> {
-        loop {
-            if let Some((reply, length)) = glance(&self.input)? {
-                let looked = look(reply);
-                self.input.drain(..length);
-                return looked;
+    async fn answers(&mut self, mut count: usize, is_expected: impl Fn(Glance<'_>) -> bool) -> anyhow::Result<u64> {
+        let mut refused = 0;
+        while count > 0 {
+            let Some((reply, length)) = glance(&self.input)? else {
+                ensure!(self.stream.read_buf(&mut self.input).await? > 0, "the server closed the connection");
+                continue;
+            };
+            match reply {
+                Glance::Error(text) if is_unavailable(&String::from_utf8_lossy(text)) => refused += 1,
+                Glance::Error(text) => bail!("refused: {}", String::from_utf8_lossy(text)),
+                _ => ensure!(is_expected(reply), "an unexpected reply: {reply:?}"),
             }
-            if self.stream.read_buf(&mut self.input).await? == 0 {
-                bail!("the server closed the connection");
-            }
+            self.input.drain(..length);
+            count -= 1;
         }
+        Ok(refused)
     }
-}
-
-fn ensure_is(reply: Glance<'_>, expected: bool) -> anyhow::Result<()> {
-    if let Glance::Error(text) = reply {
-        let text = String::from_utf8_lossy(text).into_owned();
-        return Err(if is_unavailable(&text) { Refused(text).into() } else { anyhow::anyhow!("refused: {text}") });
-    }
-    ensure!(expected, "an unexpected reply: {reply:?}");
-    Ok(())
 }

@@ -141,7 +141,7 @@ async fn work(
     let mut done = Vec::new();
     while let Some((number, due)) = turns.recv().await {
         let key = key_of(load.keys.draw(number, &mut random));
-        connection.until_done(load.operation, &key, load.values.draw(&mut random)).await?;
+        connection.until_done(load.operation, &[(key, load.values.draw(&mut random))]).await?;
         done.push(Done { due, took: due.elapsed() });
     }
     Ok(done)

@@ -6,10 +6,9 @@ use super::{
     nats::NatsConnection,
     resp::{Login, RespConnection},
 };
+use anyhow::Context;
 use sojourn_test_kit::cluster::Region;
 use std::{net::SocketAddr, time::Duration};
-use tokio::net::TcpStream;
-use tokio_rustls::client::TlsStream;
 
 /// Between a refusal and the next try.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -23,11 +22,11 @@ pub enum Operation {
     Update,
     /// Reads a session that is there.
     Get,
-    /// Reads a session and extends it; every tenth is saved instead. Only for the Redis protocol without TLS.
+    /// Reads a session and extends it; every tenth is saved instead. Only for the Redis protocol.
     View,
     /// The same without saves.
     Extend,
-    /// Reads a session that is not there. Only for the Redis protocol without TLS.
+    /// Reads a session that is not there. Only for the Redis protocol.
     Miss,
 }
 
@@ -98,12 +97,13 @@ impl Target {
 #[error("refused for now: {0}")]
 pub struct Refused(pub String);
 
+/// A key, and the value that a write gives it.
+pub type Session<'a> = ([u8; KEY_BYTES], &'a [u8]);
+
 /// One connection of a load, which waits for each answer before it asks again.
 pub enum Connection {
     /// See [`Protocol::Resp`].
     Resp(RespConnection),
-    /// See [`Protocol::Secured`].
-    Secured(Box<RespConnection<TlsStream<TcpStream>>>),
     /// See [`Protocol::Etcd`].
     Etcd(EtcdConnection),
     /// See [`Protocol::Nats`].
@@ -118,77 +118,39 @@ impl Connection {
     pub async fn open(target: &Target, number: usize) -> anyhow::Result<Self> {
         let address = target.addresses[number % target.addresses.len()];
         Ok(match &target.protocol {
-            Protocol::Resp(confirm) => Self::Resp(RespConnection::open(address, *confirm).await?),
-            Protocol::Expiring(lifetime_s) => {
-                Self::Resp(RespConnection::open(address, Confirm::None).await?.expiring(*lifetime_s))
-            }
-            Protocol::Secured(login) => Self::Secured(Box::new(RespConnection::log_in(address, login).await?)),
             Protocol::Etcd => Self::Etcd(EtcdConnection::open(address).await?),
             Protocol::Nats => Self::Nats(NatsConnection::open(address).await?),
+            protocol => Self::Resp(RespConnection::open(address, protocol).await?),
         })
     }
 
-    /// Does one operation; `value` matters to writes.
+    /// Does an operation on sessions, in one pipeline. Returns how many were refused for now.
     ///
     /// # Errors
-    /// The connection broke, the server refused, or a session that is read is not there.
-    pub async fn perform(&mut self, operation: Operation, key: &[u8; KEY_BYTES], value: &[u8]) -> anyhow::Result<()> {
-        let write = operation != Operation::Get;
-        match self {
-            Self::Resp(connection) if operation == Operation::View => connection.view(key, value).await,
-            Self::Resp(connection) if operation == Operation::Extend => connection.extend(key).await,
-            Self::Resp(connection) if operation == Operation::Miss => connection.miss(key).await,
-            _ if matches!(operation, Operation::View | Operation::Extend | Operation::Miss) => {
-                anyhow::bail!("the operation `{}` needs the Redis protocol without TLS", operation.name())
-            }
-            Self::Resp(connection) if write => connection.set(key, value).await,
-            Self::Resp(connection) => connection.get(key).await,
-            Self::Secured(connection) if write => connection.set(key, value).await,
-            Self::Secured(connection) => connection.get(key).await,
-            Self::Etcd(connection) if write => connection.put(key, value).await,
-            Self::Etcd(connection) => connection.get(key).await,
-            Self::Nats(connection) if write => connection.put(key, value).await,
-            Self::Nats(connection) => connection.get(key).await,
-        }
+    /// The connection broke, the server refused for good, or a session that is read is not there.
+    pub async fn perform(&mut self, operation: Operation, sessions: &[Session<'_>]) -> anyhow::Result<u64> {
+        let done = match (self, operation, sessions) {
+            (Self::Resp(connection), ..) => return connection.perform(operation, sessions).await,
+            (Self::Etcd(connection), Operation::Get, [(key, _)]) => connection.get(key).await,
+            (Self::Nats(connection), Operation::Get, [(key, _)]) => connection.get(key).await,
+            (Self::Etcd(etcd), Operation::Create | Operation::Update, [(key, value)]) => etcd.put(key, value).await,
+            (Self::Nats(nats), Operation::Create | Operation::Update, [(key, value)]) => nats.put(key, value).await,
+            _ => anyhow::bail!("pipelines, page views and unknown keys need the Redis protocol"),
+        };
+        done.map(|()| 0).or_else(|error| if error.is::<Refused>() { Ok(1) } else { Err(error) })
     }
 
-    /// The same, again and again while the server refuses for now. Returns how often it did.
+    /// The same, again and again while the server refuses any for now. Returns how often it did.
     ///
     /// # Errors
     /// The operation failed for good.
-    pub async fn until_done(
-        &mut self,
-        operation: Operation,
-        key: &[u8; KEY_BYTES],
-        value: &[u8],
-    ) -> anyhow::Result<u64> {
-        let mut refused = 0;
-        while let Err(error) = self.perform(operation, key, value).await {
-            if !error.is::<Refused>() {
-                return Err(error.context(format!("{} of {}", operation.name(), key.escape_ascii())));
-            }
-            refused += 1;
-            tokio::time::sleep(RETRY_PAUSE).await;
-        }
-        Ok(refused)
-    }
-
-    /// The same for several sessions in one pipeline, all of which is repeated after a refusal. Only for reads and writes over the Redis
-    /// protocol without TLS.
-    pub(super) async fn until_all_done(
-        &mut self,
-        operation: Operation,
-        sessions: &[([u8; KEY_BYTES], &[u8])],
-    ) -> anyhow::Result<u64> {
+    pub async fn until_done(&mut self, operation: Operation, sessions: &[Session<'_>]) -> anyhow::Result<u64> {
         let mut refused = 0;
         loop {
-            match (&mut *self, sessions) {
-                (_, [(key, value)]) => return self.until_done(operation, key, value).await,
-                (Self::Resp(connection), _) => match connection.pipeline(operation, sessions).await? {
-                    0 => return Ok(refused),
-                    more => refused += more,
-                },
-                _ => anyhow::bail!("pipelines need the Redis protocol without TLS"),
+            let done = self.perform(operation, sessions).await;
+            match done.with_context(|| format!("{} of {}", operation.name(), sessions[0].0.escape_ascii()))? {
+                0 => return Ok(refused),
+                more => refused += more,
             }
             tokio::time::sleep(RETRY_PAUSE).await;
         }

@@ -7,16 +7,12 @@ use sojourn_stores::{Found, SessionStore, StoreSettings, StoredSession};
 use sojourn_test_kit::{
     PATIENCE,
     client::resp::Client,
-    run,
+    history::now_ms,
+    installed, run,
     servers::{self, Server},
-    tool, until_done,
+    until_done,
 };
-use std::{
-    net::SocketAddr,
-    process::Command,
-    sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{net::SocketAddr, process::Command, sync::Arc, time::Duration};
 use tokio::runtime::Runtime;
 
 /// What connect-pg-simple asks people to create.
@@ -93,8 +89,7 @@ impl OldStore {
     /// # Errors
     /// The store does not take it.
     pub fn add(&self, id: &str, text: &str, lifetime: Duration) -> anyhow::Result<()> {
-        let deadline = (SystemTime::now() + lifetime).duration_since(UNIX_EPOCH)?.as_millis().try_into()?;
-        let session = StoredSession::value(text.as_bytes().to_vec(), Some(deadline));
+        let session = StoredSession::value(text.as_bytes().to_vec(), Some(now_ms() + lifetime.as_millis() as u64));
         Ok(self.runtime.block_on(self.store.set(id.as_bytes(), &session))?)
     }
 
@@ -111,8 +106,7 @@ impl OldStore {
     /// # Errors
     /// One fails.
     pub fn sql(&self, statements: &str) -> anyhow::Result<()> {
-        let psql = tool("psql").context("psql is not installed")?;
-        run(Command::new(psql).args(["-X", "-c", statements, &self.url()])).map(drop)
+        run(Command::new(installed("psql")?).args(["-X", "-c", statements, &self.url()])).map(drop)
     }
 
     /// Starts a PgBouncer before a PostgreSQL, which gives each transaction any of two connections. Returns its URL, too.

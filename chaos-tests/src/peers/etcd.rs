@@ -1,7 +1,7 @@
 //! etcd: three members. It syncs its log before it answers; that cannot be turned off but by `--unsafe-no-fsync`.
 
 use super::{READY_TIMEOUT, Servers, Site};
-use crate::load::{Protocol, Target, etcd_role, runtime};
+use crate::load::{Protocol, Target, etcd_leads, runtime};
 use anyhow::Context;
 use sojourn_test_kit::{Child, free_addresses, wait_until};
 use std::{net::SocketAddr, time::Duration};
@@ -41,7 +41,7 @@ pub(super) fn start(site: &Site) -> anyhow::Result<(Servers, Target)> {
 pub(super) fn wait_ready(clients: &[SocketAddr]) -> anyhow::Result<()> {
     let runtime = runtime()?;
     let agreed = |client: &SocketAddr| {
-        matches!(runtime.block_on(async { timeout(ANSWER_TIMEOUT, etcd_role(*client)).await }), Ok(Ok(Some(_))))
+        matches!(runtime.block_on(async { timeout(ANSWER_TIMEOUT, etcd_leads(*client)).await }), Ok(Ok(Some(_))))
     };
     wait_until("etcd to have a leader", READY_TIMEOUT, || clients.iter().all(agreed))
 }

@@ -51,28 +51,21 @@ impl Store {
     pub const ALL: [Self; 6] =
         [Self::Sojourn, Self::Etcd, Self::RedisWait, Self::RedisAlone, Self::ValkeyWaitaof, Self::Nats];
 
-    /// Its name in tables and JSON.
-    pub fn name(self) -> &'static str {
+    /// Its name in tables and JSON, and what it is, in a few words.
+    pub fn about(self) -> (&'static str, &'static str) {
         match self {
-            Self::Sojourn => "sojourn",
-            Self::Etcd => "etcd",
-            Self::RedisAlone => "redis_aof_always",
-            Self::RedisWait => "redis_wait",
-            Self::ValkeyWaitaof => "valkey_waitaof",
-            Self::Nats => "nats_r3",
+            Self::Sojourn => ("sojourn", "3 nodes, quorum fsync"),
+            Self::Etcd => ("etcd", "3 nodes, quorum fsync"),
+            Self::RedisAlone => ("redis_aof_always", "1 server, AOF always"),
+            Self::RedisWait => ("redis_wait", "primary + 2 replicas, AOF always, WAIT 1"),
+            Self::ValkeyWaitaof => ("valkey_waitaof", "primary + 2 replicas, AOF always, WAITAOF 1 1"),
+            Self::Nats => ("nats_r3", "JetStream R3, sync always"),
         }
     }
 
-    /// What it is, in a few words.
-    pub fn description(self) -> &'static str {
-        match self {
-            Self::Sojourn => "3 nodes, quorum fsync",
-            Self::Etcd => "3 nodes, quorum fsync",
-            Self::RedisAlone => "1 server, AOF always",
-            Self::RedisWait => "primary + 2 replicas, AOF always, WAIT 1",
-            Self::ValkeyWaitaof => "primary + 2 replicas, AOF always, WAITAOF 1 1",
-            Self::Nats => "JetStream R3, sync always",
-        }
+    /// That name.
+    pub fn name(self) -> &'static str {
+        self.about().0
     }
 
     /// How many of its servers must sync each write that comes alone.
@@ -244,7 +237,7 @@ impl Running {
 
     /// The ends of all its logs.
     pub fn tails(&self) -> String {
-        self.processes().iter().map(|child| format!("--- {}\n{}\n", child.name(), child.tail())).collect()
+        self.processes().into_iter().map(Child::named_tail).collect()
     }
 }
 
