@@ -3,6 +3,7 @@
 use anyhow::Context;
 use comfy_table::{CellAlignment, Table, presets::ASCII_MARKDOWN};
 use std::{
+    array::from_fn,
     io::{Write, stderr},
     path::Path,
 };
@@ -49,6 +50,22 @@ pub fn at(values: &mut [f64], part: f64) -> Option<f64> {
 /// The middle one; of an even number, the lower of the two.
 pub fn median(mut values: Vec<f64>) -> f64 {
     at(&mut values, 0.5).unwrap_or(f64::NAN)
+}
+
+/// Measures each of `all` in turn, A B A B, so that what else the machine does meets all alike. `measure` also learns the round.
+/// Returns the medians of each one's figures.
+pub(crate) fn in_turn<T, const N: usize>(
+    rounds: usize,
+    all: &[T],
+    mut measure: impl FnMut(u64, &T) -> anyhow::Result<[f64; N]>,
+) -> anyhow::Result<Vec<[f64; N]>> {
+    let mut turns = vec![Vec::new(); all.len()];
+    for round in 0..rounds as u64 {
+        for (one, turns) in all.iter().zip(&mut turns) {
+            turns.push(measure(round, one)?);
+        }
+    }
+    Ok(turns.iter().map(|turns| from_fn(|at| median(turns.iter().map(|turn| turn[at]).collect()))).collect())
 }
 
 #[cfg(test)]

@@ -16,27 +16,18 @@ struct Arguments {
     command: Commands,
 }
 
+// Each has the help text of its arguments.
 #[derive(Debug, Subcommand)]
 enum Commands {
-    /// Injects faults into three regions while users visit, and counts the harm to them.
     Faults(sojourn_chaos_tests::faults::FaultsArgs),
-    /// Feeds every parser with broken input, of which none may panic.
     Fuzz(sojourn_chaos_tests::fuzz::FuzzArgs),
-    /// Runs a region, or a world of several, in virtual time through faults drawn from seeds.
     Sim(sojourn_simulation::SimArgs),
-    /// Moves sessions from another store and back under load, with nodes and that store killed on the way.
     Migrate(sojourn_chaos_tests::migration::MigrateArgs),
-    /// Measures goodput in a spike, and latency beside a noisy namespace.
     Overload(sojourn_chaos_tests::overload::OverloadArgs),
-    /// Grows a region node by node while users visit, spreads its sessions, and shrinks it again.
     Scale(sojourn_chaos_tests::scale::ScaleArgs),
-    /// Measures real web frameworks in mixed traffic on three regions, beside Redis.
     Sites(sojourn_chaos_tests::sites::SitesArgs),
-    /// Replaces the build of a region's nodes one by one while users visit.
     Upgrade(sojourn_chaos_tests::upgrade::UpgradeArgs),
-    /// Measures the listing of a user's sessions, and what reading the user adds to a save.
     Users(sojourn_chaos_tests::users::UsersArgs),
-    /// Measures three regions with 80 ms between them.
     World(sojourn_chaos_tests::world::WorldArgs),
 }
 

@@ -1,7 +1,7 @@
 //! `chaos-tests users`: how long it takes to list a user's sessions, and what reading the user adds to a save.
 
 use crate::{
-    figures::{at, median},
+    figures::{at, in_turn},
     scenario::{self, Figure, Figures, Scenario, Step},
 };
 use anyhow::{Context, ensure};
@@ -25,7 +25,7 @@ const WRITERS: usize = 16;
 /// Rounds with and without reading alternate, so that a drifting machine affects both alike.
 const ROUNDS: usize = 7;
 
-/// The options of `chaos-tests users`.
+/// Measures the listing of a user's sessions, and what reading the user adds to a save.
 #[derive(Debug, Args)]
 pub struct UsersArgs {
     /// The sessions among which one user's are listed; 0 skips this part.
@@ -55,19 +55,16 @@ fn measure_saves(region: &Region, saves: usize) -> Figures {
     ask(region.first().http, "POST", "/v1/namespaces", plain)?;
     let mut figures = Vec::new();
     for format in [Format::Json, Format::Pickle, Format::Php, Format::MessagePack] {
-        let (mut unread, mut read, mut added) = (Vec::new(), Vec::new(), Vec::new());
-        for _ in 0..ROUNDS {
+        let [unread, read, added] = in_turn(ROUNDS, &[format], |_, &format| {
             let (without, with) = (save_cost_us(region, 1, format, saves)?, save_cost_us(region, 0, format, saves)?);
-            unread.push(without);
-            read.push(with);
-            added.push(100.0 * (with / without - 1.0));
-        }
+            Ok([without, with, 100.0 * (with / without - 1.0)])
+        })?[0];
         ensure!(count_sessions(&mut region.first().connect()?, "0-0")? == 1, "no user was found in {format:?}");
         let line = [
             Figure::new("session", format.session("0-0").len() as f64, "bytes"),
-            Figure::new("CPU per save, unread", median(unread), "µs"),
-            Figure::new("with its user", median(read), "µs"),
-            Figure::new("added", median(added), "%"),
+            Figure::new("CPU per save, unread", unread, "µs"),
+            Figure::new("with its user", read, "µs"),
+            Figure::new("added", added, "%"),
         ];
         figures.extend(line.map(|figure| figure.in_line(&format!("{format:?}"))));
     }

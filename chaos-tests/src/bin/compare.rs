@@ -5,11 +5,11 @@
 use anyhow::ensure;
 use clap::Parser;
 use sojourn_chaos_tests::{
-    compare::{AppPlan, Part, Plan, compare, compare_app},
-    figures::{save, tell},
+    compare::{Part, Plan, compare, compare_app},
+    figures::save,
     peers::Store,
 };
-use sojourn_test_kit::cluster::{Profile, sojourn_binary};
+use sojourn_test_kit::cluster::{profile_of, sojourn_binary};
 use std::{
     io::{Write, stderr, stdout},
     path::PathBuf,
@@ -72,32 +72,28 @@ struct Arguments {
 fn main() -> anyhow::Result<()> {
     let arguments = Arguments::parse();
     ensure!(arguments.smoke || !cfg!(debug_assertions), "a debug build is no measure: run with `--release`");
-    let profile = Profile::of(&sojourn_binary()?);
+    let profile = profile_of(&sojourn_binary()?);
     ensure!(
-        arguments.publish.is_none() || profile == Some(Profile::Dist),
+        arguments.publish.is_none() || profile == Some("dist"),
         "published figures are of the profile `dist`: cargo run --profile dist -p sojourn-chaos-tests --bin compare"
     );
 
+    let mut plan = plan(&arguments);
     if arguments.app {
-        let table = compare_app(&app_plan(&arguments), &mut tell)?;
+        let table = compare_app(&plan)?;
         writeln!(stdout(), "{table}")?;
         return save(arguments.publish.as_deref(), &table);
     }
-    let report = compare(&plan(&arguments)?, &mut tell)?;
+    for missing in plan.stores.extract_if(.., |store| store.program().is_none()) {
+        writeln!(stderr(), "{} is left out: not installed ({})", missing.name(), missing.installation())?;
+    }
+    let report = compare(&plan)?;
     writeln!(stdout(), "{report}")?;
     save(arguments.publish.as_deref(), &report.to_string())?;
     save(arguments.json.as_deref(), &serde_json::to_string_pretty(&report)?)
 }
 
-fn app_plan(arguments: &Arguments) -> AppPlan {
-    let place = arguments.place.clone();
-    let mut plan = if arguments.smoke { AppPlan::smoke(place) } else { AppPlan::quick(place) };
-    plan.rounds = arguments.rounds.unwrap_or(plan.rounds);
-    plan.measured = arguments.seconds.map_or(plan.measured, Duration::from_secs_f64);
-    plan
-}
-
-fn plan(arguments: &Arguments) -> anyhow::Result<Plan> {
+fn plan(arguments: &Arguments) -> Plan {
     let place = arguments.place.clone();
     let mut plan = match (arguments.full, arguments.smoke) {
         (true, _) => Plan::full(place),
@@ -109,6 +105,7 @@ fn plan(arguments: &Arguments) -> anyhow::Result<Plan> {
     }
     plan.rounds = arguments.rounds.unwrap_or(plan.rounds);
     plan.measured = arguments.seconds.map_or(plan.measured, Duration::from_secs_f64);
+    plan.app_measured = arguments.seconds.map_or(plan.app_measured, Duration::from_secs_f64);
     plan.sessions_held = arguments.held.unwrap_or(plan.sessions_held);
     plan.memory_value_bytes = arguments.memory_value_bytes.unwrap_or(plan.memory_value_bytes);
     plan.churn = arguments.minutes.map_or(plan.churn, |minutes| Duration::from_secs(60) * minutes);
@@ -119,9 +116,5 @@ fn plan(arguments: &Arguments) -> anyhow::Result<Plan> {
     if !arguments.stores.is_empty() {
         plan.stores.retain(|store| *store == Store::Sojourn || arguments.stores.contains(store));
     }
-    for missing in plan.stores.iter().filter(|store| store.program().is_none()) {
-        writeln!(stderr(), "{} is left out: not installed ({})", missing.name(), missing.installation())?;
-    }
-    plan.stores.retain(|store| store.program().is_some());
-    Ok(plan)
+    plan
 }

@@ -2,46 +2,19 @@
 //!
 //! The shop's own `load.js` sends the requests, lets the shops take turns, and prints the table.
 
+use super::Plan;
 use crate::{
     examples::{Shop, name_users, start},
+    figures::tell,
     peers::{Running, Servers, Store},
 };
 use anyhow::Context;
 use sojourn_test_kit::{Child, run};
-use std::{
-    net::SocketAddr,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{net::SocketAddr, path::Path};
 
 /// What the shop calls its stores, and what runs for them.
 const STORES: [(&str, Option<Store>); 3] =
     [("memory", None), ("redis", Some(Store::RedisAlone)), ("sojourn", Some(Store::Sojourn))];
-
-/// How long the shops are loaded.
-#[derive(Clone, Debug)]
-pub struct AppPlan {
-    /// How often each shop has its turn.
-    pub rounds: usize,
-    /// How many sessions of each size are created in a turn, and how many are read.
-    pub requests: u64,
-    /// How long either may take at most.
-    pub measured: Duration,
-    /// Where data goes: the disk that all share.
-    pub place: PathBuf,
-}
-
-impl AppPlan {
-    /// Figures that mean something, in a few minutes.
-    pub fn quick(place: PathBuf) -> Self {
-        Self { rounds: 3, requests: 1_000, measured: Duration::from_secs(5), place }
-    }
-
-    /// A few seconds, to see that everything works.
-    pub fn smoke(place: PathBuf) -> Self {
-        Self { rounds: 1, requests: 20, ..Self::quick(place) }
-    }
-}
 
 /// A shop with its store; both end when this is dropped.
 struct Open {
@@ -75,8 +48,7 @@ impl Open {
     }
 
     fn tails(&self) -> String {
-        let store = self.store.as_ref().map(Running::tails).unwrap_or_default();
-        format!("--- {}\n{}\n{store}", self.process.name(), self.process.tail())
+        self.process.named_tail() + &self.store.as_ref().map(Running::tails).unwrap_or_default()
     }
 }
 
@@ -84,7 +56,7 @@ impl Open {
 ///
 /// # Errors
 /// Node.js is missing, or a shop does not answer as it should.
-pub fn compare_app(plan: &AppPlan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<String> {
+pub fn compare_app(plan: &Plan) -> anyhow::Result<String> {
     let shop = Shop::install()?;
     let mut shops = Vec::new();
     for (name, store) in STORES {
@@ -93,10 +65,10 @@ pub fn compare_app(plan: &AppPlan, tell: &mut dyn FnMut(&str)) -> anyhow::Result
             None => shops.push(Open::start(&shop, name, store, &plan.place)?),
         }
     }
-    let sizes = format!("{} rounds with {} sessions of each size", plan.rounds, plan.requests);
+    let sizes = format!("{} rounds with {} sessions of each size", plan.rounds, plan.app_requests);
     tell(&format!("the shop is loaded over {} stores, {sizes}", shops.len()));
-    let (rounds, requests) = (plan.rounds.to_string(), plan.requests.to_string());
-    let seconds = plan.measured.as_secs_f64().to_string();
+    let (rounds, requests) = (plan.rounds.to_string(), plan.app_requests.to_string());
+    let seconds = plan.app_measured.as_secs_f64().to_string();
     let mut load = shop.script(&["load.js", "--rounds", &rounds, "--requests", &requests, "--seconds", &seconds]);
     run(load.args(shops.iter().map(Open::argument))).with_context(|| shops.iter().map(Open::tails).collect::<String>())
 }

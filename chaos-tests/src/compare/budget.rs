@@ -8,7 +8,7 @@
 
 use super::Plan;
 use crate::{
-    figures::median,
+    figures::in_turn,
     load::{Keys, Load, Operation, Target, fill},
 };
 use anyhow::{Context, bail};
@@ -33,7 +33,7 @@ struct Route {
     nodes: [(&'static str, usize); 3],
 }
 
-const ROUTES: &[Route] = &[
+const ROUTES: &[Route; 2] = &[
     Route { clients_at: "a follower", nodes: [("takes requests in and follows", 1), ("leads", 0), ("follows", 2)] },
     Route {
         clients_at: "the leader",
@@ -41,7 +41,7 @@ const ROUTES: &[Route] = &[
     },
 ];
 
-/// What one operation costs one node.
+/// What one operation costs one node: medians of all turns.
 #[derive(Clone, Debug, Serialize)]
 pub struct Budget {
     /// The operation's name.
@@ -50,14 +50,6 @@ pub struct Budget {
     pub clients_at: &'static str,
     /// What this node does.
     pub node: &'static str,
-    /// Medians of all turns.
-    #[serde(flatten)]
-    pub cost: Cost,
-}
-
-/// What a node uses for one operation.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub struct Cost {
     /// CPU time of its own.
     pub user_us: f64,
     /// CPU time of the kernel for it.
@@ -70,35 +62,34 @@ pub struct Cost {
     pub log_syncs: f64,
 }
 
-pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Vec<Budget>> {
-    let region = Region::start(&Spec { shards: 1, place: plan.place.clone(), ..Spec::default() })?;
+pub(super) fn run(plan: &Plan) -> anyhow::Result<Vec<Budget>> {
+    let region = Region::start(&Spec { shards: 1, ..plan.region() })?;
     fill(&Target::of(&region), 0..SESSIONS, VALUE_BYTES, CONNECTIONS).with_context(|| region.tails())?;
-    let mut loads: Vec<(Operation, &Route, Vec<[Cost; 3]>)> = Vec::new();
-    for operation in [Operation::Update, Operation::Get] {
-        loads.extend(ROUTES.iter().map(|route| (operation, route, Vec::new())));
-    }
-    for _ in 0..plan.rounds {
-        for (operation, route, turns) in &mut loads {
-            turns.push(turn(&region, *operation, route, plan)?);
-        }
-    }
+    let loads = [Operation::Update, Operation::Get].map(|operation| ROUTES.each_ref().map(|route| (operation, route)));
+    let loads = loads.as_flattened();
+    let costs = in_turn(plan.rounds, loads, |_, (operation, route)| turn(&region, *operation, route, plan))?;
     let mut budgets = Vec::new();
-    for (operation, route, turns) in &loads {
-        for (at, &(node, _)) in route.nodes.iter().enumerate() {
-            let costs: Vec<Cost> = turns.iter().map(|costs| costs[at]).collect();
-            let (operation, clients_at, cost) = (operation.name(), route.clients_at, middle(&costs));
-            tell(&format!(
-                "{operation}, clients at {clients_at}: the node that {node} needs {:.1} us of CPU, and the kernel {:.1} us for it",
-                cost.user_us, cost.system_us
-            ));
-            budgets.push(Budget { operation, clients_at, node, cost });
+    for ((operation, route), costs) in loads.iter().zip(costs) {
+        let (operation, clients_at) = (operation.name(), route.clients_at);
+        for (&(node, _), &cost) in route.nodes.iter().zip(costs.as_chunks().0) {
+            let [user_us, system_us, context_switches, log_entries, log_syncs] = cost;
+            budgets.push(Budget {
+                operation,
+                clients_at,
+                node,
+                user_us,
+                system_us,
+                context_switches,
+                log_entries,
+                log_syncs,
+            });
         }
     }
     Ok(budgets)
 }
 
-/// What an operation costs each node of a route.
-fn turn(region: &Region, operation: Operation, route: &Route, plan: &Plan) -> anyhow::Result<[Cost; 3]> {
+/// What an operation costs each node of a route, one [`cost`] after the other.
+fn turn(region: &Region, operation: Operation, route: &Route, plan: &Plan) -> anyhow::Result<[f64; 15]> {
     let load = Load::new(operation, Keys::Uniform(0..SESSIONS), VALUE_BYTES, CONNECTIONS);
     // There is one shard, so any session tells.
     let leader = || region.lead("any").map(|lead| lead.node);
@@ -111,7 +102,8 @@ fn turn(region: &Region, operation: Operation, route: &Route, plan: &Plan) -> an
         let measured = load.run(&target, plan.turn(), || before = count()).with_context(|| region.tails())?;
         let (before, after) = (before?, count()?);
         if leader()? == led_by {
-            return Ok([0, 1, 2].map(|at: usize| cost(&before[at], &after[at], measured.operations)));
+            let costs = [0, 1, 2].map(|at: usize| cost(&before[at], &after[at], measured.operations));
+            return Ok(costs.as_flattened().try_into()?);
         }
     }
     bail!("the lead moved {TRIES} times while it was measured:\n{}", region.tails())
@@ -139,32 +131,16 @@ impl Counts {
     }
 }
 
-fn cost(before: &Counts, after: &Counts, operations: u64) -> Cost {
+/// The figures of a [`Budget`], in their order.
+fn cost(before: &Counts, after: &Counts, operations: u64) -> [f64; 5] {
     let each = |all: f64| all / operations as f64;
     let cpu_us = |at: usize| each(after.cpu_times[at].saturating_sub(before.cpu_times[at]).as_micros() as f64);
     // Threads come and go. What one did last that has ended is not known.
     let switches = after.context_switches.iter().map(|(thread, switches)| {
         switches.saturating_sub(before.context_switches.get(thread).copied().unwrap_or_default())
     });
-    Cost {
-        user_us: cpu_us(0),
-        system_us: cpu_us(1),
-        context_switches: each(switches.sum::<u64>() as f64),
-        log_entries: each(after.log_entries - before.log_entries),
-        log_syncs: each(after.log_syncs - before.log_syncs),
-    }
-}
-
-/// The median of each figure.
-fn middle(costs: &[Cost]) -> Cost {
-    let of = |figure: &dyn Fn(&Cost) -> f64| median(costs.iter().map(figure).collect());
-    Cost {
-        user_us: of(&|cost| cost.user_us),
-        system_us: of(&|cost| cost.system_us),
-        context_switches: of(&|cost| cost.context_switches),
-        log_entries: of(&|cost| cost.log_entries),
-        log_syncs: of(&|cost| cost.log_syncs),
-    }
+    let (entries, syncs) = (after.log_entries - before.log_entries, after.log_syncs - before.log_syncs);
+    [cpu_us(0), cpu_us(1), each(switches.sum::<u64>() as f64), each(entries), each(syncs)]
 }
 
 #[cfg(test)]
@@ -181,7 +157,6 @@ mod tests {
         };
         let before = counts([1_000, 500], &[("stays", 700), ("ends", 90_000)], [40.0, 30.0]);
         let after = counts([1_060, 520], &[("stays", 1_000), ("comes", 200)], [540.0, 130.0]);
-        let each = Cost { user_us: 60.0, system_us: 20.0, context_switches: 0.5, log_entries: 0.5, log_syncs: 0.1 };
-        assert_eq!(cost(&before, &after, 1_000), each);
+        assert_eq!(cost(&before, &after, 1_000), [60.0, 20.0, 0.5, 0.5, 0.1]);
     }
 }

@@ -3,8 +3,8 @@
 
 use super::{Plan, join, restart};
 use crate::{
+    figures::tell,
     load::{Delays, Going, Keys, Load, Operation, Protocol, Target, Values, fill_staggered, steady},
-    peers::{Servers, Store},
 };
 use anyhow::{Context, bail, ensure};
 use serde::Serialize;
@@ -63,13 +63,12 @@ impl Churn {
     }
 }
 
-pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Churn> {
-    let mut running = Store::Sojourn.start(&plan.place, false)?;
-    let Servers::Region(region) = &mut running.servers else { bail!("Sojourn runs as a region") };
-    measure(region, plan, tell).with_context(|| running.tails())
+pub(super) fn run(plan: &Plan) -> anyhow::Result<Churn> {
+    let mut region = Region::start(&plan.region())?;
+    measure(&mut region, plan).with_context(|| region.tails())
 }
 
-fn measure(region: &mut Region, plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Churn> {
+fn measure(region: &mut Region, plan: &Plan) -> anyhow::Result<Churn> {
     let (sessions, per_s) = (plan.sessions_held, plan.churn_per_s);
     region.spread(join::JOIN_MAX)?;
     let (mut target, values, filling) = (Target::of(region), Values::varied(VALUE_BYTES), Instant::now());
@@ -78,23 +77,15 @@ fn measure(region: &mut Region, plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyh
     target.addresses.remove(restart::NODE);
     target.protocol = Protocol::Expiring(sessions.div_ceil(per_s));
     let start = |operation, first| {
-        let load = Load {
-            operation,
-            keys: Keys::Counting(first),
-            values: values.clone(),
-            connections: CONNECTIONS,
-            pipeline: 1,
-        };
+        let load = Load { values: values.clone(), ..Load::new(operation, Keys::Counting(first), 0, CONNECTIONS) };
         steady(target.clone(), load, per_s as f64)
     };
     let (writes, reads) = (start(Operation::Create, next)?, start(Operation::Get, next - sessions / 2)?);
     let began = Instant::now();
-    let watched = watch(region, plan, [&writes, &reads], tell).and_then(|samples| {
+    let watched = watch(region, plan, [&writes, &reads]).and_then(|samples| {
         let ended = Instant::now();
         let live = next + began.elapsed().as_secs() * per_s - sessions / 4;
-        let restart_s = restart::time(region, live)?;
-        tell(&format!("sojourn: a node answers {restart_s:.1} s after its start"));
-        Ok((samples, ended, restart_s, join::add_node(region, &writes)?))
+        Ok((samples, ended, restart::time(region, live)?, join::add_node(region, &writes)?))
     });
     // Why a load has failed says more than what became of the waiting for it.
     let (writes, reads, (samples, ended, restart_s, joining)) = (writes.end()?, reads.end()?, watched?);
@@ -110,7 +101,7 @@ fn measure(region: &mut Region, plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyh
     })
 }
 
-fn watch(region: &Region, plan: &Plan, loads: [&Going; 2], tell: &mut dyn FnMut(&str)) -> anyhow::Result<Vec<Sample>> {
+fn watch(region: &Region, plan: &Plan, loads: [&Going; 2]) -> anyhow::Result<Vec<Sample>> {
     let (began, mut samples) = (Instant::now(), Vec::new());
     for number in 1..=SAMPLES {
         sleep((plan.churn * number / SAMPLES).saturating_sub(began.elapsed()));

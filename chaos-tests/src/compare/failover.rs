@@ -6,10 +6,10 @@
 use super::Plan;
 use crate::{
     figures::median,
-    load::{Connection, EtcdRole, KEY_BYTES, Operation, Target, etcd_role, key_of, runtime},
+    load::{Connection, Operation, Session, Target, etcd_leads, key_of, runtime},
     peers::{Running, Servers, Store},
 };
-use anyhow::{Context, bail};
+use anyhow::Context;
 use futures::future::{join_all, select_ok, try_join_all};
 use rustix::process::Signal;
 use serde::Serialize;
@@ -47,12 +47,12 @@ pub struct Failover {
     pub gaps_s: Vec<f64>,
 }
 
-pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Vec<Failover>> {
+pub(super) fn run(plan: &Plan) -> anyhow::Result<Vec<Failover>> {
     let with_leader = |store: &&Store| matches!(store, Store::Sojourn | Store::Etcd);
-    plan.stores.iter().filter(with_leader).map(|store| measure(*store, plan, tell)).collect()
+    plan.stores.iter().filter(with_leader).map(|store| measure(*store, plan)).collect()
 }
 
-fn measure(store: Store, plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Failover> {
+fn measure(store: Store, plan: &Plan) -> anyhow::Result<Failover> {
     let mut running = store.start(&plan.place, false)?;
     let mut gaps_s = Vec::new();
     for _ in 0..plan.kills {
@@ -61,12 +61,8 @@ fn measure(store: Store, plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Res
         gaps_s.push(gap.as_secs_f64());
         running.restart(victim.position)?;
     }
-    let (store, median_s, max_s) = (store.name(), median(gaps_s.clone()), gaps_s.iter().copied().fold(0.0, f64::max));
-    tell(&format!(
-        "{store}: no write for {median_s:.3} s after the leader was killed (median of {}, longest {max_s:.3} s)",
-        plan.kills
-    ));
-    Ok(Failover { store, median_s, max_s, gaps_s })
+    let (median_s, max_s) = (median(gaps_s.clone()), gaps_s.iter().copied().fold(0.0, f64::max));
+    Ok(Failover { store: store.name(), median_s, max_s, gaps_s })
 }
 
 /// Whom to kill, and a session of each shard that it leads.
@@ -90,8 +86,8 @@ fn victim(running: &Running) -> anyhow::Result<Victim> {
         Servers::Processes(_) => {
             let runtime = runtime()?;
             let position = until_done("a member that leads", GAP_MAX, || {
-                let roles = runtime.block_on(join_all(running.target.addresses.iter().copied().map(etcd_role)));
-                roles.iter().position(|role| matches!(role, Ok(Some(EtcdRole::Leader)))).context("no member leads")
+                let roles = runtime.block_on(join_all(running.target.addresses.iter().copied().map(etcd_leads)));
+                roles.iter().position(|role| matches!(role, Ok(Some(true)))).context("no member leads")
             })?;
             Ok(Victim { position, sessions: vec![0] })
         }
@@ -105,48 +101,33 @@ async fn gap(running: &Running, victim: &Victim) -> anyhow::Result<Duration> {
     for session in &victim.sessions {
         let mut own = Vec::new();
         for survivor in &survivors {
-            let (mut connection, key) = (Connection::open(survivor, 0).await?, key_of(*session));
-            let first = connection.until_done(Operation::Update, &key, VALUE);
+            let (mut connection, session) = (Connection::open(survivor, 0).await?, [(key_of(*session), VALUE)]);
+            let first = connection.until_done(Operation::Update, &session);
             timeout(GAP_MAX, first).await.context("no write before the leader is killed")??;
-            own.push(Writer { target: survivor.clone(), key, connection: Some(connection) });
+            own.push(Box::pin(write_at_last(survivor, session, connection)));
         }
-        writers.push(own);
+        writers.push(select_ok(own));
     }
     let child: &Child = running.processes()[victim.position];
     let killed = Instant::now();
     child.signal(Signal::KILL)?;
-    let first_of = |writers: Vec<Writer>| select_ok(writers.into_iter().map(|writer| Box::pin(writer.write_at_last())));
-    let all = try_join_all(writers.into_iter().map(first_of));
-    timeout(GAP_MAX, all).await.context("no write for too long")??;
+    timeout(GAP_MAX, try_join_all(writers)).await.context("no write for too long")??;
     Ok(killed.elapsed())
 }
 
-/// Writes one session again and again.
-struct Writer {
-    target: Target,
-    key: [u8; KEY_BYTES],
-    connection: Option<Connection>,
-}
-
-impl Writer {
-    async fn write(&mut self) -> anyhow::Result<()> {
-        let Some(connection) = &mut self.connection else { bail!("not connected") };
-        connection.perform(Operation::Update, &self.key, VALUE).await
-    }
-
-    async fn write_at_last(mut self) -> anyhow::Result<()> {
-        let mut patience = TRY_TIMEOUT;
-        loop {
-            if self.connection.is_none() {
-                self.connection = Connection::open(&self.target, 0).await.ok();
+/// Writes one session again and again, first over a connection that is open.
+async fn write_at_last(target: &Target, session: [Session<'_>; 1], open: Connection) -> anyhow::Result<()> {
+    let (mut opened, mut patience) = (Ok(open), TRY_TIMEOUT);
+    loop {
+        // One try for each connection: what is left of an unfinished exchange would be read as the next answer.
+        if let Ok(mut connection) = opened {
+            match timeout(patience, connection.perform(Operation::Update, &session)).await {
+                Ok(Ok(0)) => return Ok(()),
+                Ok(_refused) => {}
+                Err(_) => patience *= 2,
             }
-            match timeout(patience, self.write()).await {
-                Ok(Ok(())) => return Ok(()),
-                // What is left of an unfinished exchange would be read as the next answer.
-                Ok(Err(_)) => self.connection = None,
-                Err(_) => (self.connection, patience) = (None, patience * 2),
-            }
-            sleep(PAUSE).await;
         }
+        sleep(PAUSE).await;
+        opened = Connection::open(target, 0).await;
     }
 }

@@ -2,15 +2,17 @@
 //!
 //! The load is a third of what the region can do, and open: a write that has to wait counts from when it was due.
 
-use super::{Plan, rates::fill};
-use crate::{
-    load::{DELAYED_MS, Delays, Going, Keys, Load, Operation, steady},
-    peers::{Servers, Store},
-};
-use anyhow::{Context, bail};
+use super::{Plan, rates::FILLING_CONNECTIONS};
+use crate::load::{Delays, Going, Keys, Load, Operation, Target, fill, steady};
+use anyhow::Context;
 use serde::Serialize;
 use sojourn_admin::api::Status;
-use sojourn_test_kit::{Usage, client::admin::is_spread, cluster::Region, forget_peak};
+use sojourn_test_kit::{
+    Usage,
+    client::admin::is_spread,
+    cluster::{Node, Region},
+    forget_peak,
+};
 use std::{
     ops::Range,
     thread::sleep,
@@ -59,69 +61,52 @@ pub struct Join {
     pub grown_bytes_max: u64,
 }
 
-pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Join> {
-    let mut running = Store::Sojourn.start(&plan.place, false)?;
-    let Servers::Region(region) = &running.servers else { bail!("Sojourn runs as a region") };
+pub(super) fn run(plan: &Plan) -> anyhow::Result<Join> {
+    let mut region = Region::start(&plan.region())?;
+    measure(&mut region, plan).with_context(|| region.tails())
+}
+
+fn measure(region: &mut Region, plan: &Plan) -> anyhow::Result<Join> {
     // A node gets no sessions from a shard that has them all: the three nodes that it is on are enough.
-    region.spread(JOIN_MAX).with_context(|| running.tails())?;
-    fill(&running, VALUE_BYTES, plan.sessions_held)?;
-    let load = Load::new(Operation::Update, Keys::Uniform(0..plan.sessions_held), VALUE_BYTES, CONNECTIONS);
-    let writes_per_s = (load.run(&running.target, plan.turn(), || {})?.rate() * LOAD_PART).max(WRITES_PER_S_MIN);
-    let load = steady(running.target.clone(), load, writes_per_s)?;
-    let Servers::Region(region) = &mut running.servers else { bail!("Sojourn runs as a region") };
-    let joined = watch(region, &load, plan);
-    let joined = joined.with_context(|| running.tails());
-    // What became of the load says more than what became of the waiting for it.
-    let (done, Watched { begun, added, spread, grown_bytes_max, stored_bytes }) = (load.end()?, joined?);
-    let (before, joining) = (Delays::of(&done, begun, added)?, Delays::of(&done, added, spread)?);
-    let (sessions, seconds) = (plan.sessions_held, (spread - added).as_secs_f64());
-    let took = |writes: Delays| {
-        format!("p50 {:.1} ms, p99 {:.1} ms, at most {:.1} ms", writes.p50_ms, writes.p99_ms, writes.max_ms)
-    };
-    tell(&format!(
-        "sojourn: a node joined in {seconds:.1} s; {writes_per_s:.0} writes/s took {}, before it {}; {} took longer than \
-         {DELAYED_MS} ms, {} before it",
-        took(joining),
-        took(before),
-        joining.over_50_ms,
-        before.over_50_ms,
-    ));
-    Ok(Join {
-        sessions,
-        value_bytes: VALUE_BYTES,
-        writes_per_s,
-        before,
-        joining,
-        seconds,
-        stored_bytes,
-        grown_bytes_max,
-    })
+    region.spread(JOIN_MAX)?;
+    let (target, sessions) = (Target::of(region), plan.sessions_held);
+    fill(&target, 0..sessions, VALUE_BYTES, FILLING_CONNECTIONS)?;
+    let load = Load::new(Operation::Update, Keys::Uniform(0..sessions), VALUE_BYTES, CONNECTIONS);
+    let writes_per_s = (load.run(&target, plan.turn(), || {})?.rate() * LOAD_PART).max(WRITES_PER_S_MIN);
+    Join::under(load, writes_per_s, region, sessions, [SETTLING, plan.measured.mul_f64(BEFORE_TIMES)])
 }
 
-/// When what happened, and what it cost the nodes.
-struct Watched {
-    begun: Instant,
-    added: Instant,
-    spread: Instant,
-    grown_bytes_max: u64,
-    stored_bytes: u64,
-}
-
-fn watch(region: &mut Region, load: &Going, plan: &Plan) -> anyhow::Result<Watched> {
-    sleep(SETTLING);
-    let begun = Instant::now();
-    sleep(plan.measured.mul_f64(BEFORE_TIMES));
-    for node in region.nodes() {
-        forget_peak(node.child()?.id())?;
+impl Join {
+    /// Adds a node to a region with so many sessions, after a steady load has settled and then has been watched.
+    pub(crate) fn under(
+        load: Load,
+        writes_per_s: f64,
+        region: &mut Region,
+        sessions: u64,
+        [settling, watched]: [Duration; 2],
+    ) -> anyhow::Result<Self> {
+        let load = steady(Target::of(region), load, writes_per_s)?;
+        sleep(settling);
+        let begun = Instant::now();
+        sleep(watched);
+        let (used, position) =
+            (region.nodes().iter().map(usage_from_now).collect::<anyhow::Result<Vec<_>>>(), region.nodes().len());
+        let joined = add_node(region, &load);
+        // What became of the load says more than what became of the waiting for it.
+        let (done, used, Range { start: added, end: spread }) = (load.end()?, used?, joined?);
+        let grown =
+            |(before, node): (&Usage, &Node)| node.usage().resident_bytes_peak.saturating_sub(before.resident_bytes);
+        Ok(Self {
+            sessions,
+            value_bytes: VALUE_BYTES,
+            writes_per_s,
+            before: Delays::of(&done, begun, added)?,
+            joining: Delays::of(&done, added, spread)?,
+            seconds: (spread - added).as_secs_f64(),
+            stored_bytes: region.nodes()[position].stored_bytes()?,
+            grown_bytes_max: used.iter().zip(region.nodes()).map(grown).max().unwrap_or_default(),
+        })
     }
-    let before = usages(region)?;
-    let position = region.nodes().len();
-    let Range { start: added, end: spread } = add_node(region, load)?;
-    let after = usages(region)?;
-    let grown = before.iter().zip(&after);
-    let grown = grown.map(|(before, after)| after.resident_bytes_peak.saturating_sub(before.resident_bytes));
-    let grown_bytes_max = grown.max().unwrap_or_default();
-    Ok(Watched { begun, added, spread, grown_bytes_max, stored_bytes: region.nodes()[position].stored_bytes()? })
 }
 
 /// Adds a node. Returns the time from its start until replicas and leaders are spread over all nodes.
@@ -133,6 +118,8 @@ pub(super) fn add_node(region: &mut Region, load: &Going) -> anyhow::Result<Rang
     Ok(added..Instant::now())
 }
 
-fn usages(region: &Region) -> anyhow::Result<Vec<Usage>> {
-    region.nodes().iter().map(|node| Ok(node.child()?.usage()?)).collect()
+/// What a node uses now. Its peak counts from here on.
+fn usage_from_now(node: &Node) -> anyhow::Result<Usage> {
+    forget_peak(node.child()?.id())?;
+    Ok(node.child()?.usage()?)
 }

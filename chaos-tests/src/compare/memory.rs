@@ -19,27 +19,22 @@ pub struct Memory {
     pub creates_per_s: f64,
 }
 
-pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Vec<Memory>> {
+pub(super) fn run(plan: &Plan) -> anyhow::Result<Vec<Memory>> {
     let in_memory = |store: &&Store| matches!(store, Store::Sojourn | Store::RedisAlone);
-    plan.stores.iter().filter(in_memory).map(|store| measure(*store, plan, tell)).collect()
+    plan.stores.iter().filter(in_memory).map(|store| measure(*store, plan)).collect()
 }
 
-fn measure(store: Store, plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Memory> {
+fn measure(store: Store, plan: &Plan) -> anyhow::Result<Memory> {
     let running = store.start(&plan.place, false)?;
     let before = running.usage()?.resident_bytes as f64;
     let filled = fill(&running, plan.memory_value_bytes, plan.sessions_held)?;
     let added = running.usage()?.resident_bytes as f64 - before;
     let servers = running.processes().len() as f64;
-    let memory = Memory {
+    Ok(Memory {
         store: store.name(),
         sessions: plan.sessions_held,
         value_bytes: plan.memory_value_bytes,
         bytes_per_session: added / servers / plan.sessions_held as f64,
         creates_per_s: filled.rate(),
-    };
-    tell(&format!(
-        "{}: {:.0} bytes of memory per session of {} bytes, at {} sessions",
-        memory.store, memory.bytes_per_session, memory.value_bytes, memory.sessions
-    ));
-    Ok(memory)
+    })
 }

@@ -17,14 +17,15 @@ mod verify;
 mod views;
 mod web;
 
-pub use app::{AppPlan, compare_app};
-
+pub use app::compare_app;
+pub(crate) use join::Join;
 pub use plan::{Part, Plan};
 pub use report::Report;
 
+use crate::figures::tell;
 use anyhow::Context;
 use serde::Serialize;
-use sojourn_test_kit::cluster::{Profile, sojourn_binary};
+use sojourn_test_kit::cluster::{profile_of, sojourn_binary};
 
 /// A store that takes part.
 #[derive(Clone, Debug, Serialize)]
@@ -37,35 +38,41 @@ pub struct Participant {
     pub version: String,
 }
 
-/// Runs a plan and tells what it measures as it goes.
+/// Runs a plan and tells how far it is.
 ///
 /// # Errors
-/// A store is missing, gives a wrong answer, or acknowledges what it has not synced.
-pub fn compare(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Report> {
-    let binary = sojourn_binary()?;
-    let mut report = Report { profile: Profile::of(&binary).map(Profile::name), ..Report::default() };
+/// A store is missing, gives a wrong answer, or acknowledges what it has not synced. The text has what was measured before.
+pub fn compare(plan: &Plan) -> anyhow::Result<Report> {
+    let mut report = Report { profile: profile_of(&sojourn_binary()?), ..Report::default() };
     for store in &plan.stores {
-        let version = store.version().with_context(|| format!("{} cannot be asked for its version", store.name()))?;
-        tell(&format!("{}: {version} ({})", store.name(), store.description()));
-        report.stores.push(Participant { name: store.name(), description: store.description(), version });
+        let (name, description) = store.about();
+        let version = store.version().with_context(|| format!("{name} cannot be asked for its version"))?;
+        tell(&format!("{name}: {version} ({description})"));
+        report.stores.push(Participant { name, description, version });
     }
     for part in &plan.parts {
-        match part {
-            Part::Syncs => report.syncs = verify::run(plan, tell)?,
-            Part::Rates => report.rates.extend(rates::run(plan, tell)?),
-            Part::Views => report.rates.extend(views::run(plan, tell)?),
-            Part::Regions => report.regions = regions::run(plan, tell)?,
-            Part::Idle => report.idle = regions::idle(plan, tell)?,
-            Part::Failover => report.failover = failover::run(plan, tell)?,
-            Part::Memory => report.memory = memory::run(plan, tell)?,
-            Part::Restart => report.restart = Some(restart::run(plan, tell)?),
-            Part::Secured => report.secured = Some(secured::run(plan, tell)?),
-            Part::Join => report.join = Some(join::run(plan, tell)?),
-            Part::Churn => report.churn = Some(churn::run(plan, tell)?),
-            Part::Web => report.web = web::run(plan, tell)?,
-            Part::Budget => report.budget = budget::run(plan, tell)?,
-        }
+        tell(&format!("measuring: {part:?}"));
+        measure(*part, plan, &mut report).with_context(|| format!("{report}the part {part:?} failed"))?;
     }
     report.ratios = ratios::of(&report);
     Ok(report)
+}
+
+fn measure(part: Part, plan: &Plan, report: &mut Report) -> anyhow::Result<()> {
+    match part {
+        Part::Syncs => report.syncs = verify::run(plan)?,
+        Part::Rates => report.rates.extend(rates::run(plan)?),
+        Part::Views => report.rates.extend(views::run(plan)?),
+        Part::Regions => report.regions = regions::run(plan)?,
+        Part::Idle => report.idle = regions::idle(plan)?,
+        Part::Failover => report.failover = failover::run(plan)?,
+        Part::Memory => report.memory = memory::run(plan)?,
+        Part::Restart => report.restart = Some(restart::run(plan)?),
+        Part::Secured => report.secured = Some(secured::run(plan)?),
+        Part::Join => report.join = Some(join::run(plan)?),
+        Part::Churn => report.churn = Some(churn::run(plan)?),
+        Part::Web => report.web = web::run(plan)?,
+        Part::Budget => report.budget = budget::run(plan)?,
+    }
+    Ok(())
 }

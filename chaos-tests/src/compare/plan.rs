@@ -4,6 +4,7 @@ use crate::{
     load::{Distribution, Operation, Stop},
     peers::Store,
 };
+use sojourn_test_kit::cluster::Spec;
 use std::{path::PathBuf, time::Duration};
 
 /// A part of the comparison.
@@ -63,7 +64,7 @@ pub struct Workload {
 }
 
 /// The load of the headline figures; the others differ from it in one way each.
-const HEADLINE: Workload = Workload {
+pub(super) const HEADLINE: Workload = Workload {
     operation: Operation::Update,
     value_bytes: 1024,
     connections: 64,
@@ -124,6 +125,10 @@ pub struct Plan {
     pub churn_per_s: u64,
     /// Writes that are counted one by one where syncs are verified.
     pub verified_writes: u64,
+    /// How many sessions of each size the shop creates and reads in a turn.
+    pub app_requests: u64,
+    /// How long either may take at most.
+    pub app_measured: Duration,
     /// Where data goes: the disk that all share.
     pub place: PathBuf,
 }
@@ -132,6 +137,11 @@ impl Plan {
     /// When a turn ends.
     pub(super) fn turn(&self) -> Stop {
         Stop::After { warm_up: self.warm_up, measured: self.measured }
+    }
+
+    /// A region of three nodes.
+    pub(super) fn region(&self) -> Spec {
+        Spec { place: self.place.clone(), ..Spec::default() }
     }
 
     /// The headline figures, in about two minutes.
@@ -152,6 +162,8 @@ impl Plan {
             churn: Duration::from_secs(60),
             churn_per_s: 1_000,
             verified_writes: 200,
+            app_requests: 1_000,
+            app_measured: Duration::from_secs(5),
             place,
         }
     }
@@ -198,6 +210,7 @@ impl Plan {
             churn: Duration::from_secs(3),
             churn_per_s: 50,
             verified_writes: 20,
+            app_requests: 20,
             workloads: [&single[..], &small.pipelined()].concat(),
             ..Self::quick(place)
         }

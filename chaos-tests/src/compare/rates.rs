@@ -2,17 +2,17 @@
 
 use super::{Plan, plan::Workload};
 use crate::{
-    figures::median,
+    figures::{in_turn, tell},
     load::{self, Keys, Load, Measured, Operation},
-    peers::{Running, Store},
+    peers::Running,
 };
 use anyhow::Context;
 use serde::Serialize;
 use sojourn_test_kit::Usage;
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 /// Connections that fill a store with sessions.
-const FILLING_CONNECTIONS: usize = 256;
+pub(super) const FILLING_CONNECTIONS: usize = 256;
 
 /// What one store did under one load: medians of its turns.
 #[derive(Clone, Debug, Serialize)]
@@ -45,13 +45,7 @@ pub struct Rate {
     pub resident_mib: f64,
 }
 
-/// One turn.
-struct Turn {
-    measured: Measured,
-    used: Usage,
-}
-
-pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Vec<Rate>> {
+pub(super) fn run(plan: &Plan) -> anyhow::Result<Vec<Rate>> {
     let mut rates = Vec::new();
     // Sessions of one size stay for all loads of that size.
     let mut sizes: Vec<(usize, u64)> =
@@ -68,7 +62,7 @@ pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Vec
         let mut created = sessions;
         let same = |workload: &&Workload| (workload.value_bytes, workload.sessions) == (value_bytes, sessions);
         for workload in plan.workloads.iter().filter(same) {
-            rates.extend(compare(&running, workload, plan, &mut created, tell)?);
+            rates.extend(compare(&running, workload, plan, &mut created)?);
         }
     }
     Ok(rates)
@@ -84,42 +78,50 @@ pub(super) fn compare(
     workload: &Workload,
     plan: &Plan,
     created: &mut u64,
-    tell: &mut dyn FnMut(&str),
 ) -> anyhow::Result<Vec<Rate>> {
     let running = Vec::from_iter(running.iter().filter(|one| workload.pipeline == 1 || one.store.speaks_resp()));
-    let mut turns: BTreeMap<Store, Vec<Turn>> = BTreeMap::new();
-    for _ in 0..plan.rounds {
-        for store in &running {
-            turns.entry(store.store).or_default().push(turn(store, workload, plan, *created)?);
+    tell(&workload.name());
+    // Each round creates or views other sessions.
+    let step = match workload.operation {
+        Operation::Create | Operation::Miss => CREATED_PER_ROUND,
+        Operation::View | Operation::Extend => workload.sessions / plan.rounds as u64,
+        Operation::Update | Operation::Get => 0,
+    };
+    let mut refused = BTreeMap::<_, u64>::new();
+    let medians = in_turn(plan.rounds, &running, |round, running| {
+        let (measured, used) = turn(running, workload, plan, *created + round * step)?;
+        *refused.entry(running.store).or_default() += measured.refused;
+        let [p50, p99, p999] = [50.0, 99.0, 99.9].map(|percent| measured.latency_ms(percent));
+        let each_us = |cpu: Duration| cpu.as_secs_f64() * 1e6 / measured.operations as f64;
+        let resident_mib = used.resident_bytes as f64 / f64::from(1 << 20);
+        Ok([measured.rate(), p50, p99, p999, each_us(used.cpu), each_us(measured.generator_cpu), resident_mib])
+    })?;
+    *created += step * plan.rounds as u64;
+    let rates = running.iter().zip(medians).map(|(running, medians)| {
+        let [operations_per_s, p50_ms, p99_ms, p999_ms, server_cpu_us, generator_cpu_us, resident_mib] = medians;
+        Rate {
+            workload: workload.name(),
+            headline: workload.is_headline(),
+            operation: workload.operation.name(),
+            pipeline: workload.pipeline,
+            store: running.store.name(),
+            operations_per_s,
+            p50_ms,
+            p99_ms,
+            p999_ms,
+            refused: refused[&running.store],
+            server_cpu_us,
+            generator_cpu_us,
+            resident_mib,
         }
-        // Each round creates or views other sessions.
-        *created += match workload.operation {
-            Operation::Create | Operation::Miss => CREATED_PER_ROUND,
-            Operation::View | Operation::Extend => workload.sessions / plan.rounds as u64,
-            Operation::Update | Operation::Get => 0,
-        };
-    }
-    let rates: Vec<Rate> = running.iter().map(|store| summary(store.store, workload, &turns[&store.store])).collect();
-    for rate in &rates {
-        tell(&format!(
-            "{}: {}: {:.0}/s, p50 {:.2} ms, p99 {:.2} ms, server CPU {:.1} us, generator {:.1} us, {} refused",
-            rate.workload,
-            rate.store,
-            rate.operations_per_s,
-            rate.p50_ms,
-            rate.p99_ms,
-            rate.server_cpu_us,
-            rate.generator_cpu_us,
-            rate.refused,
-        ));
-    }
-    Ok(rates)
+    });
+    Ok(rates.collect())
 }
 
 /// More than any store creates in one turn.
 const CREATED_PER_ROUND: u64 = 10_000_000;
 
-fn turn(running: &Running, workload: &Workload, plan: &Plan, created: u64) -> anyhow::Result<Turn> {
+fn turn(running: &Running, workload: &Workload, plan: &Plan, created: u64) -> anyhow::Result<(Measured, Usage)> {
     let keys = match workload.operation {
         Operation::Create | Operation::Miss => Keys::Counting(created),
         Operation::View | Operation::Extend => Keys::Cycling(created, workload.sessions),
@@ -131,25 +133,5 @@ fn turn(running: &Running, workload: &Workload, plan: &Plan, created: u64) -> an
     let measured = load.run(&running.target, plan.turn(), || before = running.usage());
     let measured = measured.with_context(|| format!("{} of {}", workload.name(), running.failed()))?;
     let (before, after) = (before?, running.usage()?);
-    Ok(Turn { measured, used: Usage { cpu: after.cpu.saturating_sub(before.cpu), ..after } })
-}
-
-fn summary(store: Store, workload: &Workload, turns: &[Turn]) -> Rate {
-    let of = |figure: &dyn Fn(&Turn) -> f64| median(turns.iter().map(figure).collect());
-    let micros_each = |turn: &Turn, cpu: std::time::Duration| cpu.as_secs_f64() * 1e6 / turn.measured.operations as f64;
-    Rate {
-        workload: workload.name(),
-        headline: workload.is_headline(),
-        operation: workload.operation.name(),
-        pipeline: workload.pipeline,
-        store: store.name(),
-        operations_per_s: of(&|turn| turn.measured.rate()),
-        p50_ms: of(&|turn| turn.measured.latency_ms(50.0)),
-        p99_ms: of(&|turn| turn.measured.latency_ms(99.0)),
-        p999_ms: of(&|turn| turn.measured.latency_ms(99.9)),
-        refused: turns.iter().map(|turn| turn.measured.refused).sum(),
-        server_cpu_us: of(&|turn| micros_each(turn, turn.used.cpu)),
-        generator_cpu_us: of(&|turn| micros_each(turn, turn.measured.generator_cpu)),
-        resident_mib: of(&|turn| turn.used.resident_bytes as f64 / f64::from(1 << 20)),
-    }
+    Ok((measured, Usage { cpu: after.cpu.saturating_sub(before.cpu), ..after }))
 }

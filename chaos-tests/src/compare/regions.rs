@@ -2,7 +2,7 @@
 
 use super::Plan;
 use crate::{
-    figures::median,
+    figures::in_turn,
     load::{Keys, Load, Operation, Stop, Target, Values, fill_pipelined},
     sites::configure,
 };
@@ -60,21 +60,19 @@ pub struct IdleCost {
 /// CPU time in the other regions and at home, syncs, log bytes and WAN bytes.
 type Counters = [f64; 5];
 
-pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Vec<RegionsCost>> {
-    let one = Spec { place: plan.place.clone(), ..Spec::default() };
-    let three = one.clone().in_three_regions(ONE_WAY);
-    Ok([costs(plan, &one, tell)?, costs(plan, &three, tell)?].concat())
+pub(super) fn run(plan: &Plan) -> anyhow::Result<Vec<RegionsCost>> {
+    Ok([costs(plan, &plan.region())?, costs(plan, &plan.region().in_three_regions(ONE_WAY))?].concat())
 }
 
-fn costs(plan: &Plan, spec: &Spec, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Vec<RegionsCost>> {
+fn costs(plan: &Plan, spec: &Spec) -> anyhow::Result<Vec<RegionsCost>> {
     let workload = plan.workloads.first().context("the plan has no workload")?;
     let (world, regions) = (Cluster::start(spec)?, spec.regions.len());
     // As by default for page views that are minutes apart.
     configure(&world, &[("touch_interval", "always")])?;
     let (target, values) = (Target::of(&world.regions()[0]), Values::varied(VALUE_BYTES));
-    let sessions = fill_pipelined(&target, workload.sessions, &values)?;
+    let sessions = fill_pipelined(&target, workload.sessions, values.clone())?;
     sleep(DRAIN + plan.measured);
-    let (idle, idle_s) = at_rest(&world, plan.measured)?;
+    let idle = at_rest(&world, plan.measured)?;
     let measure = |operation: Operation| {
         let (keys, connections) = match operation {
             Operation::Miss => (Keys::Counting(sessions), workload.connections * LOOKUP_CONNECTIONS_FACTOR),
@@ -84,9 +82,8 @@ fn costs(plan: &Plan, spec: &Spec, tell: &mut dyn FnMut(&str)) -> anyhow::Result
         let stop = Stop::Operations(workload.sessions * plan.rounds as u64);
         let (measured, busy, busy_s) = used(&world, || load.run(&target, stop, || {}))?;
         let [remote_cpu_us, home_cpu_us, syncs, log_bytes, wan_bytes] =
-            from_fn(|at| (busy[at] - idle[at] * busy_s / idle_s).max(0.0) / measured.operations as f64);
+            from_fn(|at| (busy[at] - idle[at] * busy_s).max(0.0) / measured.operations as f64);
         let (operation, operations_per_s) = (operation.name(), measured.rate());
-        tell(&format!("{operation}, {regions} x 3 nodes: {operations_per_s:.0}/s"));
         let cpu_us = remote_cpu_us + home_cpu_us;
         Ok(RegionsCost { operation, regions, operations_per_s, cpu_us, home_cpu_us, syncs, log_bytes, wan_bytes })
     };
@@ -97,36 +94,30 @@ fn costs(plan: &Plan, spec: &Spec, tell: &mut dyn FnMut(&str)) -> anyhow::Result
 }
 
 /// Measures three regions without requests: empty, and then with many sessions.
-pub(super) fn idle(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Vec<IdleCost>> {
-    let world = Cluster::start(&Spec { place: plan.place.clone(), ..Spec::default() }.in_three_regions(ONE_WAY))?;
-    let per_second = |_round| {
-        let (counters, seconds) = at_rest(&world, plan.measured)?;
-        anyhow::Ok(counters.map(|grown| grown / seconds))
-    };
-    let mut measure = |sessions| {
+pub(super) fn idle(plan: &Plan) -> anyhow::Result<Vec<IdleCost>> {
+    let world = Cluster::start(&plan.region().in_three_regions(ONE_WAY))?;
+    let measure = |sessions| {
         // The median leaves out a round in which the shards still save the load.
-        let rounds: Vec<Counters> = (0..plan.rounds).map(per_second).collect::<Result<_, _>>()?;
-        let [remote_cpu_us, home_cpu_us, .., wan_bytes_per_s]: Counters =
-            from_fn(|at| median(rounds.iter().map(|round| round[at]).collect()));
+        let medians = in_turn(plan.rounds, &[&world], |_, world| at_rest(world, plan.measured))?;
+        let [remote_cpu_us, home_cpu_us, .., wan_bytes_per_s] = medians[0];
         let core_percent = (remote_cpu_us + home_cpu_us) / 1e4;
-        tell(&format!("idle with {sessions} sessions: {core_percent:.1}% of a core"));
         anyhow::Ok(IdleCost { sessions, core_percent, wan_bytes_per_s })
     };
     sleep(DRAIN);
     let empty = measure(0)?;
     let home = Target::of(&world.regions()[0]);
-    let sessions = fill_pipelined(&home, plan.sessions_held, &Values::varied(IDLE_VALUE_BYTES))?;
+    let sessions = fill_pipelined(&home, plan.sessions_held, Values::varied(IDLE_VALUE_BYTES))?;
     sleep(plan.idle_before_views);
     Ok(vec![empty, measure(sessions)?])
 }
 
-/// By how much the counters grow without requests, and in how many seconds.
-fn at_rest(world: &Cluster, time: Duration) -> anyhow::Result<(Counters, f64)> {
+/// By how much the counters grow in a second without requests.
+fn at_rest(world: &Cluster, time: Duration) -> anyhow::Result<Counters> {
     let ((), counters, seconds) = used(world, || {
         sleep(time);
         Ok(())
     })?;
-    Ok((counters, seconds))
+    Ok(counters.map(|grown| grown / seconds))
 }
 
 /// The result of `work`, by how much the counters grew, and in how many seconds.

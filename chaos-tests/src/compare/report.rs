@@ -64,65 +64,38 @@ impl Report {
     }
 
     fn rates_table(&self) -> Table {
-        let head = &[
-            "load",
-            "store",
-            "ops/s",
-            "p50 ms",
-            "p99 ms",
-            "p99.9 ms",
-            "server CPU us/op",
-            "syncs/op at 64",
-            "server RSS MiB",
-            "sojourn is",
-        ];
-        let mut table = table(head, 2);
-        for rate in &self.rates {
+        table_of(&self.rates, 2, |rate| {
             let own = self.rates.iter().find(|own| own.store == "sojourn" && own.workload == rate.workload);
             let ratio = own.map_or(f64::NAN, |own| own.operations_per_s / rate.operations_per_s);
-            table.add_row([
-                rate.workload.clone(),
-                rate.store.to_owned(),
-                format!("{:.0}", rate.operations_per_s),
-                format!("{:.2}", rate.p50_ms),
-                format!("{:.2}", rate.p99_ms),
-                format!("{:.2}", rate.p999_ms),
-                format!("{:.1}", rate.server_cpu_us),
-                self.syncs_per_write(rate),
-                format!("{:.0}", rate.resident_mib),
-                format!("{ratio:.2} x"),
-            ]);
-        }
-        table
+            [
+                ("load", rate.workload.clone()),
+                ("store", rate.store.to_owned()),
+                ("ops/s", format!("{:.0}", rate.operations_per_s)),
+                ("p50 ms", format!("{:.2}", rate.p50_ms)),
+                ("p99 ms", format!("{:.2}", rate.p99_ms)),
+                ("p99.9 ms", format!("{:.2}", rate.p999_ms)),
+                ("server CPU us/op", format!("{:.1}", rate.server_cpu_us)),
+                ("syncs/op at 64", self.syncs_per_write(rate)),
+                ("server RSS MiB", format!("{:.0}", rate.resident_mib)),
+                ("sojourn is", format!("{ratio:.2} x")),
+                ("refused", rate.refused.to_string()),
+            ]
+        })
     }
 
     fn regions_table(&self) -> Table {
-        let mut table = table(
-            &[
-                "operation",
-                "regions",
-                "ops/s",
-                "CPU us/op",
-                "of it at home",
-                "syncs/op",
-                "log bytes/op",
-                "WAN bytes/op",
-            ],
-            1,
-        );
-        for one in &self.regions {
-            table.add_row([
-                one.operation.to_owned(),
-                one.regions.to_string(),
-                format!("{:.0}", one.operations_per_s),
-                format!("{:.0}", one.cpu_us),
-                format!("{:.0}", one.home_cpu_us),
-                format!("{:.2}", one.syncs),
-                format!("{:.0}", one.log_bytes),
-                format!("{:.0}", one.wan_bytes),
-            ]);
-        }
-        table
+        table_of(&self.regions, 1, |one| {
+            [
+                ("operation", one.operation.to_owned()),
+                ("regions", one.regions.to_string()),
+                ("ops/s", format!("{:.0}", one.operations_per_s)),
+                ("CPU us/op", format!("{:.0}", one.cpu_us)),
+                ("of it at home", format!("{:.0}", one.home_cpu_us)),
+                ("syncs/op", format!("{:.2}", one.syncs)),
+                ("log bytes/op", format!("{:.0}", one.log_bytes)),
+                ("WAN bytes/op", format!("{:.0}", one.wan_bytes)),
+            ]
+        })
     }
 
     fn others_table(&self) -> Table {
@@ -189,37 +162,30 @@ impl Report {
     }
 
     fn budget_table(&self) -> Table {
-        let head = &[
-            "load",
-            "node that",
-            "user CPU us/op",
-            "system CPU us/op",
-            "context switches/op",
-            "log entries/op",
-            "log syncs/op",
-        ];
-        let mut table = table(head, 2);
-        for one in &self.budget {
-            table.add_row([
-                format!("{}, clients at {}", one.operation, one.clients_at),
-                one.node.to_owned(),
-                format!("{:.1}", one.cost.user_us),
-                format!("{:.1}", one.cost.system_us),
-                format!("{:.2}", one.cost.context_switches),
-                format!("{:.3}", one.cost.log_entries),
-                format!("{:.3}", one.cost.log_syncs),
-            ]);
-        }
-        table
+        table_of(&self.budget, 2, |one| {
+            [
+                ("load", format!("{}, clients at {}", one.operation, one.clients_at)),
+                ("node that", one.node.to_owned()),
+                ("user CPU us/op", format!("{:.1}", one.user_us)),
+                ("system CPU us/op", format!("{:.1}", one.system_us)),
+                ("context switches/op", format!("{:.2}", one.context_switches)),
+                ("log entries/op", format!("{:.3}", one.log_entries)),
+                ("log syncs/op", format!("{:.3}", one.log_syncs)),
+            ]
+        })
     }
+}
 
-    fn ratios_table(&self) -> Table {
-        let mut table = table(&["ratio", "value"], 2);
-        for (name, ratio) in &self.ratios {
-            table.add_row([name.clone(), format!("{ratio:.2}")]);
-        }
-        table
-    }
+/// A table with a line for each row. `cells` gives each cell with the head of its column.
+fn table_of<T, const N: usize>(
+    rows: impl IntoIterator<Item = T>,
+    first_figure: usize,
+    cells: impl Fn(T) -> [(&'static str, String); N],
+) -> Table {
+    let lines = Vec::from_iter(rows.into_iter().map(cells));
+    let mut table = table(&Vec::from_iter(lines.iter().take(1).flatten().map(|(head, _)| *head)), first_figure);
+    table.add_rows(lines.into_iter().map(|line| line.map(|(_, cell)| cell)));
+    table
 }
 
 impl fmt::Display for Report {
@@ -231,7 +197,7 @@ impl fmt::Display for Report {
             self.others_table(),
             self.churn_table(),
             self.budget_table(),
-            self.ratios_table(),
+            table_of(&self.ratios, 2, |(name, ratio)| [("ratio", name.clone()), ("value", format!("{ratio:.2}"))]),
         ] {
             if !table.is_empty() {
                 writeln!(out, "{table}\n")?;

@@ -1,11 +1,8 @@
 //! How long a node that holds many sessions takes from its start until it answers, after it was killed with SIGKILL.
 
-use super::{Plan, rates::fill};
-use crate::{
-    load::key_of,
-    peers::{Servers, Store},
-};
-use anyhow::{bail, ensure};
+use super::{Plan, rates::FILLING_CONNECTIONS};
+use crate::load::{Target, fill, key_of};
+use anyhow::{Context, ensure};
 use serde::Serialize;
 use sojourn_test_kit::{client::resp::Reply, cluster::Region};
 use std::time::Instant;
@@ -24,13 +21,10 @@ pub struct Restart {
     pub seconds: f64,
 }
 
-pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Restart> {
-    let mut running = Store::Sojourn.start(&plan.place, false)?;
-    fill(&running, VALUE_BYTES, plan.sessions_held)?;
-    let Servers::Region(region) = &mut running.servers else { bail!("Sojourn runs as a region") };
-    let (sessions, seconds) = (plan.sessions_held, time(region, plan.sessions_held / 2)?);
-    tell(&format!("sojourn: a node with {sessions} sessions answers {seconds:.2} s after its start"));
-    Ok(Restart { sessions, seconds })
+pub(super) fn run(plan: &Plan) -> anyhow::Result<Restart> {
+    let (mut region, sessions) = (Region::start(&plan.region())?, plan.sessions_held);
+    fill(&Target::of(&region), 0..sessions, VALUE_BYTES, FILLING_CONNECTIONS).with_context(|| region.tails())?;
+    Ok(Restart { sessions, seconds: time(&mut region, sessions / 2)? })
 }
 
 /// Kills and starts a node. Returns the seconds from its start until it has answered a read of a `live` session.

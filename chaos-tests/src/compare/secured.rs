@@ -2,12 +2,12 @@
 
 use super::Plan;
 use crate::{
-    figures::median,
+    figures::in_turn,
     load::{Keys, Load, Login, Operation, Protocol, Target, fill},
 };
 use anyhow::Context;
 use serde::Serialize;
-use sojourn_test_kit::cluster::{PASSWORD, SecuredRegion, Spec, USER};
+use sojourn_test_kit::cluster::{PASSWORD, SecuredRegion, USER};
 use std::{path::Path, sync::Arc};
 use tokio_rustls::{
     TlsConnector,
@@ -31,23 +31,18 @@ pub struct Secured {
     pub secured_per_s: f64,
 }
 
-pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Secured> {
-    let secured = SecuredRegion::start(&Spec { place: plan.place.clone(), ..Spec::default() })?;
+pub(super) fn run(plan: &Plan) -> anyhow::Result<Secured> {
+    let secured = SecuredRegion::start(&plan.region())?;
 
     let login = Login { user: USER, password: PASSWORD, tls: trusting(&secured.authority())? };
     let plain = Target::of(&secured.region);
     let by_user = Target { protocol: Protocol::Secured(login), ..plain.clone() };
     fill(&plain, 0..SESSIONS, VALUE_BYTES, CONNECTIONS).with_context(|| secured.region.tails())?;
     let reads = Load::new(Operation::Get, Keys::Uniform(0..SESSIONS), VALUE_BYTES, CONNECTIONS);
-    let read = |target: &Target| reads.run(target, plan.turn(), || {}).with_context(|| secured.region.tails());
-    let (mut without, mut with) = (Vec::new(), Vec::new());
-    for _ in 0..plan.rounds {
-        without.push(read(&plain)?.rate());
-        with.push(read(&by_user)?.rate());
-    }
-    let (plain_per_s, secured_per_s) = (median(without), median(with));
-    tell(&format!("sojourn: {secured_per_s:.0} reads/s by a user over TLS, {plain_per_s:.0} without either"));
-    Ok(Secured { plain_per_s, secured_per_s })
+    let rates = in_turn(plan.rounds, &[plain, by_user], |_, target| {
+        Ok([reads.run(target, plan.turn(), || {}).with_context(|| secured.region.tails())?.rate()])
+    })?;
+    Ok(Secured { plain_per_s: rates[0][0], secured_per_s: rates[1][0] })
 }
 
 /// Speaks TLS with those whom an authority certifies.

@@ -5,6 +5,7 @@
 
 use super::Plan;
 use crate::{
+    figures::tell,
     load::fill,
     peers::{Running, Store},
 };
@@ -24,11 +25,11 @@ pub struct Syncs {
     pub syncs_per_write_at_64: f64,
 }
 
-pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Vec<Syncs>> {
-    plan.stores.iter().map(|store| verify(*store, plan, tell)).collect()
+pub(super) fn run(plan: &Plan) -> anyhow::Result<Vec<Syncs>> {
+    plan.stores.iter().map(|store| verify(*store, plan)).collect()
 }
 
-fn verify(store: Store, plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Syncs> {
+fn verify(store: Store, plan: &Plan) -> anyhow::Result<Syncs> {
     let running = store.start(&plan.place, true)?;
     let writes = plan.verified_writes;
     // The first writes may open files.

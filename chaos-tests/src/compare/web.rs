@@ -2,14 +2,13 @@
 
 use super::Plan;
 use crate::{
-    figures::median,
+    figures::in_turn,
     peers::{Running, Servers, Store},
 };
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use serde::Serialize;
-use sojourn_test_kit::workspace;
+use sojourn_test_kit::{build, cargo, workspace};
 use std::{
-    env,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -32,24 +31,15 @@ pub struct Web {
 /// What the application says of one turn, in the order in which [`Web`] has it.
 type Turn = [f64; 3];
 
-pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Vec<Web>> {
+pub(super) fn run(plan: &Plan) -> anyhow::Result<Vec<Web>> {
     let program = program()?;
     let [sojourn, redis] = [Store::Sojourn, Store::RedisAlone].map(|store| store.start(&plan.place, false));
     let stores = [sojourn?, redis?];
     let mut found = Vec::new();
     for request in ["count", "look at"] {
-        let mut turns = [Vec::new(), Vec::new()];
-        for _ in 0..plan.rounds {
-            for (running, turns) in stores.iter().zip(&mut turns) {
-                turns.push(turn(&program, running, request, plan)?);
-            }
-        }
-        for (running, turns) in stores.iter().zip(&turns) {
-            let [requests_per_s, p50_ms, p99_ms] =
-                [0, 1, 2].map(|at: usize| median(turns.iter().map(|turn: &Turn| turn[at]).collect()));
-            let web = Web { request, store: running.store.name(), requests_per_s, p50_ms, p99_ms };
-            tell(&format!("{request}: {}: {requests_per_s:.0}/s, p50 {p50_ms:.2} ms, p99 {p99_ms:.2} ms", web.store));
-            found.push(web);
+        let medians = in_turn(plan.rounds, &stores, |_, running| turn(&program, running, request, plan))?;
+        for (running, [requests_per_s, p50_ms, p99_ms]) in stores.iter().zip(medians) {
+            found.push(Web { request, store: running.store.name(), requests_per_s, p50_ms, p99_ms });
         }
     }
     Ok(found)
@@ -58,10 +48,14 @@ pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Vec
 /// The application. It has dependencies that nothing else has, so it is built by itself.
 fn program() -> anyhow::Result<PathBuf> {
     let (manifest, target) = (workspace().join("chaos-tests/web/Cargo.toml"), workspace().join("target/web"));
-    let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.args(["build", "--quiet", "--release", "--manifest-path"]).arg(manifest).arg("--target-dir").arg(&target);
-    let status = cargo.status().context("cannot run cargo")?;
-    ensure!(status.success(), "the web application does not build ({status})");
+    build(
+        "web",
+        cargo()
+            .args(["build", "--quiet", "--release", "--manifest-path"])
+            .arg(manifest)
+            .arg("--target-dir")
+            .arg(&target),
+    )?;
     Ok(target.join("release/web"))
 }
 

@@ -11,7 +11,7 @@ use crate::{
     scenario::{self, Figure, Figures, Scenario, Stage, Step, Users},
 };
 use clap::{Parser, value_parser};
-use placement::{Parts, copied, has, moved};
+use placement::{copied, has, moved, parts};
 use sojourn_admin::api::{Drain, Remove, Status};
 use sojourn_test_kit::{
     client::admin::{insist, is_spread},
@@ -140,16 +140,16 @@ impl ScaleArgs {
                 |status: &Status| status.members.len() == nodes && is_spread(status) && status.slot_moves.is_empty();
             let after = stage.region().until("the region to be at rest", timeout, rests)?;
             let names = || after.members.iter().map(|member| member.node.as_str());
-            let led = Parts::of(&after.groups, names(), |group, node| group.leader.as_deref() == Some(node));
-            let held = Parts::of(&after.groups, names(), has);
+            let led = parts(&after.groups, names(), |group, node| group.leader.as_deref() == Some(node));
+            let held = parts(&after.groups, names(), has);
             Ok(vec![
                 Figure::count("nodes", nodes as u64),
                 Figure::count("replicas moved", moved(&before.groups, &after.groups) as u64),
                 Figure::new("sessions copied", (copied(&before.groups, &after.groups) * sessions).round(), ""),
-                Figure::new("a node leads", led.least.round(), "%"),
-                Figure::new("to", led.most.round(), "%"),
-                Figure::new("a node holds", held.least.round(), "%"),
-                Figure::new("to", held.most.round(), "%"),
+                Figure::new("a node leads", led[0].round(), "%"),
+                Figure::new("to", led[1].round(), "%"),
+                Figure::new("a node holds", held[0].round(), "%"),
+                Figure::new("to", held[1].round(), "%"),
             ])
         })
     }

@@ -5,30 +5,14 @@ use sojourn_core::ids::SLOTS;
 
 /// What parts of all sessions the node with the fewest and the one with the most have, in percent. Reckoned from slots, which
 /// have about as many sessions each.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Parts {
-    /// The smallest part.
-    pub least: f64,
-    /// The largest part.
-    pub most: f64,
-}
-
-impl Parts {
-    /// The parts of these nodes, which have whatever is in the groups that `has` tells.
-    pub(super) fn of<'a>(
-        groups: &[Group],
-        nodes: impl IntoIterator<Item = &'a str>,
-        has: impl Fn(&Group, &str) -> bool,
-    ) -> Self {
-        let slots =
-            |node: &str| groups.iter().filter(|group| has(group, node)).filter_map(|group| group.slots).sum::<u32>();
-        let (least, most) = nodes
-            .into_iter()
-            .map(slots)
-            .fold((u32::from(SLOTS), 0_u32), |(least, most), slots| (least.min(slots), most.max(slots)));
-        let [least, most] = [least, most].map(|slots| 100.0 * f64::from(slots) / f64::from(SLOTS));
-        Self { least, most }
-    }
+pub(super) fn parts<'a>(
+    groups: &[Group],
+    nodes: impl IntoIterator<Item = &'a str>,
+    has: impl Fn(&Group, &str) -> bool,
+) -> [f64; 2] {
+    let slots = |node: &str| groups.iter().filter(|group| has(group, node)).filter_map(|group| group.slots).sum();
+    let slots: Vec<u32> = nodes.into_iter().map(slots).collect();
+    [slots.iter().min(), slots.iter().max()].map(|slots| 100.0 * f64::from(*slots.unwrap_or(&0)) / f64::from(SLOTS))
 }
 
 /// Whether a node has a replica of a group.
@@ -98,7 +82,7 @@ mod tests {
     fn the_fewest_and_the_most_sessions_of_a_node_are_told() {
         let half = u32::from(SLOTS) / 2;
         let groups = [shard(0, half, ["a", "b", "c"]), shard(1, half, ["a", "b", "d"])];
-        assert_eq!(Parts::of(&groups, ["a", "b", "c", "d"], has), Parts { least: 50.0, most: 100.0 });
-        assert_eq!(Parts::of(&groups, ["a", "e"], has), Parts { least: 0.0, most: 100.0 });
+        assert_eq!(parts(&groups, ["a", "b", "c", "d"], has), [50.0, 100.0]);
+        assert_eq!(parts(&groups, ["a", "e"], has), [0.0, 100.0]);
     }
 }
