@@ -48,6 +48,8 @@ pub struct Scenario {
     pub steps: Vec<Step>,
     /// What must not happen to the users.
     pub checks: Checks,
+    /// The name of a figure with the undone logouts of all steps, if there is to be one.
+    pub undone_logouts: Option<&'static str>,
     /// Where their sessions are read in the end; by default in every region.
     pub audit: Option<Reader>,
 }
@@ -142,7 +144,8 @@ pub fn measure(scenarios: Vec<Scenario>, json: Option<&Path>) -> anyhow::Result<
 }
 
 fn play(scenario: Scenario, stage: &mut Stage, report: &mut Report) -> anyhow::Result<()> {
-    let Scenario { name: scenario, setup, users, steps, checks, audit, .. } = scenario;
+    let Scenario { name: scenario, setup, users, steps, checks, undone_logouts, audit, .. } = scenario;
+    let mut all = Counts::default();
     let mut take = |Step { name, act }, stage: &mut Stage, users: Option<&Users>| {
         tell(format!("{scenario}: {name}").trim_end_matches([':', ' ']));
         let began = Instant::now();
@@ -151,7 +154,9 @@ fn play(scenario: Scenario, stage: &mut Stage, report: &mut Report) -> anyhow::R
             let ended = Instant::now();
             stage.wait_for_saves(users.saves_per_step).with_context(|| format!("after {name}"))?;
             figures.extend(users::latencies(&stage.users, began..ended));
-            figures.extend(checks.judge(Workload::take_all_counts(&stage.users)));
+            let counts = Workload::take_all_counts(&stage.users);
+            all = all.plus(counts);
+            figures.extend(checks.judge(counts));
         }
         report.add(&name, figures);
         anyhow::Ok(())
@@ -163,7 +168,13 @@ fn play(scenario: Scenario, stage: &mut Stage, report: &mut Report) -> anyhow::R
     }
     steps.into_iter().try_for_each(|step| take(step, stage, users.as_ref()))?;
     if users.is_some() {
-        report.add("all sessions are read", checks.judge(stage.audit(audit)?));
+        let counts = stage.audit(audit)?;
+        report.add("all sessions are read", checks.judge(counts));
+        let Counts { logouts, revived, .. } = all.plus(counts);
+        report.add(
+            "",
+            Vec::from_iter(undone_logouts.map(|what| Figure::never(format!("{what}, of {logouts}"), revived))),
+        );
     }
     Ok(())
 }

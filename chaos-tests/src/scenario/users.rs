@@ -142,7 +142,7 @@ pub(super) fn latencies(users: &[Workload], step: Range<Instant>) -> [Figure; 3]
 
 impl Checks {
     pub(super) fn judge(self, counts: Counts) -> Vec<Figure> {
-        let Counts { visits, failures, failures_in_a_row, lost, revived, logged_out, longest_ms } = counts;
+        let Counts { visits, failures, failures_in_a_row, lost, revived, logged_out, longest_ms, .. } = counts;
         let harm =
             |what, times, from| if self >= from { Figure::never(what, times) } else { Figure::count(what, times) };
         vec![

@@ -29,6 +29,7 @@ pub(super) fn freezes(plan: &Plan) -> Scenario {
         setup: vec![Step::new("ack = geo", |stage| configure(&stage.cluster, &[("ack", "geo"), ("reads", "home")]))],
         users: Some(Users { per_region: ROAMING_USERS, behaviour: Behaviour::Roam, options, saves_per_step: 6 }),
         steps: (0..plan.losses).flat_map(steps).collect(),
+        undone_logouts: Some("destroyed sessions that came back with a region that was frozen"),
         checks: Checks::Logouts,
         ..Scenario::default()
     }
@@ -52,6 +53,7 @@ pub(super) fn races(plan: &Plan) -> Scenario {
         cluster: plan.cluster(),
         users: Some(Users { per_region: RACING_USERS, behaviour: Behaviour::Race, options, saves_per_step: 1 }),
         steps: vec![Step::new("links are cut and healed", race)],
+        undone_logouts: Some("destroyed sessions that came back"),
         checks: Checks::Logouts,
         ..Scenario::default()
     }

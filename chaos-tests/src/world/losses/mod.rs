@@ -52,20 +52,50 @@ pub(super) fn scenario(plan: &Plan, ack: Ack) -> Scenario {
         // Reads at home never show a stale replica.
         configure(&stage.cluster, &[("ack", &format!("{ack:?}").to_lowercase()), ("reads", "home")])
     });
-    let loss = |round: usize| {
-        let plan = plan.clone();
-        Step::measure(format!("loss {}", round + 1), move |stage| lose(&plan, &mut stage.cluster, ack, round))
-    };
+    let losing = plan.clone();
     Scenario {
         // All shards have sessions, so that each has a window of its own.
         cluster: plan.cluster().set("region.spread", Spec::default().shards),
         setup: vec![setup],
-        steps: (0..plan.region_losses).map(loss).collect(),
+        steps: vec![Step::measure("", move |stage| lose_all(&losing, &mut stage.cluster, ack))],
         ..Scenario::default()
     }
 }
 
-fn lose(plan: &Plan, cluster: &mut Cluster, ack: Ack, round: usize) -> Figures {
+/// What became of the writes around one loss.
+struct Loss {
+    acknowledged: u64,
+    missing: Missing,
+    after: After,
+    has_wrong_counts: bool,
+}
+
+/// Callers find the figures in the JSON by their names, which are released.
+fn lose_all(plan: &Plan, cluster: &mut Cluster, ack: Ack) -> Figures {
+    let losses = (0..plan.region_losses).map(|round| lose(plan, cluster, ack, round));
+    let losses = losses.collect::<anyhow::Result<Vec<_>>>()?;
+    let sum = |part: fn(&Loss) -> u64| losses.iter().map(part).sum::<u64>();
+    let (acknowledged, missing) = (sum(|loss| loss.acknowledged), sum(|loss| loss.missing.count));
+    let (vanished, revived) = (sum(|loss| loss.after.missing), sum(|loss| loss.missing.revived + loss.after.revived));
+    let revived = Figure::never("destroyed sessions that came back through loss and return", revived);
+    if ack == Ack::Geo {
+        let what = format!("acknowledged writes lost with a region, of {acknowledged} that waited for another one");
+        return Ok(vec![Figure::never(what, missing + vanished), revived]);
+    }
+    let reported_s = losses.iter().map(|loss| loss.missing.reported_ms).max().map(|ms| ms as f64 / 1e3);
+    let (uncovered, wrong) = (sum(|loss| loss.missing.uncovered), sum(|loss| loss.has_wrong_counts.into()));
+    Ok(vec![
+        Figure::count("missing after the failover", missing).note(format!("of {acknowledged} acknowledged writes")),
+        Figure::new("the longest time that is reported as cut", reported_s, "s"),
+        Figure::never("acknowledged writes missing that the reported cut does not cover", uncovered),
+        Figure::never("losses after whose return the counts do not add up", wrong),
+        Figure::never("acknowledged values neither current nor in the journal after the return", vanished),
+        revived,
+    ])
+}
+
+fn lose(plan: &Plan, cluster: &mut Cluster, ack: Ack, round: usize) -> anyhow::Result<Loss> {
+    tell(&format!("  loss {}", round + 1));
     let (lost, name) = (round % 3, format!("loss{round}"));
     let others = [(lost + 1) % 3, (lost + 2) % 3];
     let (http, region) = (cluster.regions()[others[0]].first().http, cluster.regions()[lost].name().to_owned());
@@ -128,20 +158,7 @@ fn lose(plan: &Plan, cluster: &mut Cluster, ack: Ack, round: usize) -> Figures {
 
     missing.example.iter().chain(&wrong_counts).for_each(|example| tell(&format!("  {example}")));
     let writes = histories.iter().flat_map(History::writes).filter(|write| write.acknowledged_ms().is_some());
-    let mut figures = vec![Figure::count("acknowledged writes", writes.count() as u64)];
-    figures.extend(match ack {
-        Ack::Geo => vec![Figure::never("missing after the failover", missing.count)],
-        Ack::Local => vec![
-            Figure::count("missing after the failover", missing.count),
-            Figure::new("reported window", missing.reported_ms as f64 / 1e3, "s"),
-            Figure::never("missing outside it", missing.uncovered),
-            Figure::count("in the conflict log", counts.journaled),
-            Figure::never("counts that do not add up", wrong_counts.is_some().into()),
-        ],
-    });
-    figures.push(Figure::never("lost after the return", after.missing));
-    figures.push(Figure::never("undone logouts", missing.revived + after.revived));
-    Ok(figures)
+    Ok(Loss { acknowledged: writes.count() as u64, missing, after, has_wrong_counts: wrong_counts.is_some() })
 }
 
 /// The version of each session, in each of these regions.
