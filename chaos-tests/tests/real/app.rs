@@ -2,7 +2,7 @@
 
 use anyhow::{Context, anyhow, ensure};
 use sojourn_chaos_tests::examples;
-pub use sojourn_chaos_tests::examples::{copy_from, copy_of, install_npm, install_pip};
+pub use sojourn_chaos_tests::examples::{copy_of, install_npm, install_pip};
 use sojourn_cluster::backend::REQUEST_TIMEOUT;
 pub use sojourn_test_kit::required;
 use sojourn_test_kit::{Child, Launch, Request, cluster::Region, in_parallel, wait_until};
@@ -44,8 +44,7 @@ impl App {
     /// Asks for something as the visitor with `cookie`.
     pub fn ask(&self, method: &str, path: &str, cookie: &str, json: &str) -> anyhow::Result<Answer> {
         let sent = (!cookie.is_empty()).then_some(cookie);
-        let response = Request { method, path, cookie: sent, json, timeout: self.timeout }.send(self.address)?;
-        ensure!(response.status == 200, "{method} {path} is answered with {}: {}", response.status, response.body);
+        let response = Request { method, path, cookie: sent, json, timeout: self.timeout }.ask(self.address)?;
         Ok((serde_json::from_str(&response.body)?, response.cookie.unwrap_or_else(|| cookie.to_owned())))
     }
 

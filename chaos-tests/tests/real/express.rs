@@ -3,7 +3,7 @@
 
 use crate::app::{App, PROGRESS_TIMEOUT, Visitor, hurt, required, with_traffic};
 use sojourn_chaos_tests::{
-    compare::{AppPlan, compare_app},
+    compare::{Plan, compare_app},
     examples::{Shop, name_users},
 };
 use sojourn_test_kit::{
@@ -88,7 +88,7 @@ fn the_shop_is_compared_over_all_its_stores() -> anyhow::Result<()> {
         return Ok(());
     }
     let _cpu = sojourn_test_kit::budget::reserve_all();
-    let table = compare_app(&AppPlan::smoke(std::env::temp_dir()), &mut |_| {})?;
+    let table = compare_app(&Plan::smoke(std::env::temp_dir()))?;
     for size in ["512 B", "10 KB", "100 KB"] {
         for store in ["memory", "redis", "sojourn"] {
             assert!(table.contains(&format!("| {size} | {store} | ")), "{table}");

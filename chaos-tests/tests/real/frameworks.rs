@@ -25,7 +25,7 @@ const ASKED: usize = 0;
 #[ignore = "third-party application: run by .ci/full"]
 fn django_sessions_survive_the_leader_and_a_rolling_restart() -> anyhow::Result<()> {
     let Some(python) = required("python3") else { return Ok(()) };
-    let directory = copy_of("django")?;
+    let directory = copy_of("deploy/examples/django")?;
     let python = install_pip(&python, &directory)?;
     let _cpu = sojourn_test_kit::budget::reserve_all();
     let mut region = Region::start(&Spec::default())?;
@@ -57,7 +57,7 @@ fn laravel_sessions_survive_the_leader() -> anyhow::Result<()> {
         skip("php-illuminate-http is not installed");
         return Ok(());
     }
-    let directory = copy_of("laravel")?;
+    let directory = copy_of("deploy/examples/laravel")?;
     let _cpu = sojourn_test_kit::budget::reserve_all();
     let mut region = Region::start(&Spec::default())?;
     // One beside each node, as behind a load balancer. phpredis throws where it cannot read, so no session is taken for none.

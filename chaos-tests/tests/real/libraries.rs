@@ -2,26 +2,33 @@
 //!
 //! Those of Java are missing: Debian has no package of Jedis or Lettuce.
 
-use crate::app::{copy_from, install_npm, install_pip, required};
+use crate::{
+    app::{copy_of, install_npm, install_pip, required},
+    limited,
+};
 use anyhow::{Context, bail, ensure};
 use sojourn_test_kit::{
     client::resp::text,
     cluster::{PASSWORD, Region, SecuredRegion, Spec, USER},
     run,
 };
-use std::{process::Command, thread::sleep, time::Duration};
+use std::{path::PathBuf, thread::sleep, time::Duration};
 
-/// How long a client may take to connect, write and read.
-const TIMEOUT_S: &str = "180";
+/// The directory of the clients, and Node.js, Python and PHP with their packages. None if one of them is missing.
+fn install() -> anyhow::Result<Option<[PathBuf; 4]>> {
+    let [Some(node), Some(npm), Some(python), Some(php)] = ["node", "npm", "python3", "php"].map(required) else {
+        return Ok(None);
+    };
+    let directory = copy_of("chaos-tests/tests/real/libraries")?;
+    install_npm(&npm, &directory)?;
+    let python = install_pip(&python, &directory)?;
+    Ok(Some([directory, node, python, php]))
+}
 
 #[test]
 #[ignore = "third-party application: run by .ci/full"]
 fn the_usual_libraries_connect_over_tls_as_a_user() -> anyhow::Result<()> {
-    let programs = (required("node"), required("npm"), required("python3"), required("php"));
-    let (Some(node), Some(npm), Some(python), Some(php)) = programs else { return Ok(()) };
-    let directory = copy_from("chaos-tests/tests/real", "libraries")?;
-    install_npm(&npm, &directory)?;
-    let python = install_pip(&python, &directory)?;
+    let Some([directory, node, python, php]) = install()? else { return Ok(()) };
 
     let _cpu = sojourn_test_kit::budget::reserve_all();
     let secured = SecuredRegion::start(&Spec { nodes: 1, ..Spec::default() })?;
@@ -36,8 +43,8 @@ fn the_usual_libraries_connect_over_tls_as_a_user() -> anyhow::Result<()> {
         (&php, &["-d", &trusted, "phpredis.php"]),
     ];
     for (program, arguments) in clients {
-        let mut client = Command::new("timeout");
-        client.arg(TIMEOUT_S).arg(program).args(arguments).current_dir(&directory);
+        let mut client = limited(program);
+        client.args(arguments).current_dir(&directory);
         client.env("REDIS_URL", format!("rediss://{USER}:{PASSWORD}@localhost:{port}"));
         // How each of them is told of an authority that the system does not know.
         let said = run(client.env("NODE_EXTRA_CA_CERTS", &authority).env("SSL_CERT_FILE", &authority))?;
@@ -50,11 +57,7 @@ fn the_usual_libraries_connect_over_tls_as_a_user() -> anyhow::Result<()> {
 #[ignore = "third-party application: run by .ci/full"]
 fn clients_of_a_cluster_ask_the_leaders_themselves() -> anyhow::Result<()> {
     const KEYS: u64 = 500;
-    let programs = (required("node"), required("npm"), required("python3"), required("php"));
-    let (Some(node), Some(npm), Some(python), Some(php)) = programs else { return Ok(()) };
-    let directory = copy_from("chaos-tests/tests/real", "libraries")?;
-    install_npm(&npm, &directory)?;
-    let python = install_pip(&python, &directory)?;
+    let Some([directory, node, python, php]) = install()? else { return Ok(()) };
 
     let _cpu = sojourn_test_kit::budget::reserve_all();
     let settings = vec![("resp.cluster", "true".to_owned()), ("region.spread", "4".to_owned())];
@@ -70,8 +73,8 @@ fn clients_of_a_cluster_ask_the_leaders_themselves() -> anyhow::Result<()> {
     ];
     for (program, arguments) in clients {
         let redirected = redirections_of(&region, || {
-            let mut client = Command::new("timeout");
-            client.arg(TIMEOUT_S).arg(program).args(arguments).current_dir(&directory);
+            let mut client = limited(program);
+            client.args(arguments).current_dir(&directory);
             let said = run(client.env("PORT", region.first().resp.port().to_string()).env("KEYS", KEYS.to_string()))?;
             ensure!(said.trim() == KEYS.to_string(), "{arguments:?} says {said}");
             Ok(())

@@ -33,3 +33,10 @@ fn beside(program: impl AsRef<OsStr>) -> Command {
     command.args(["-n", "5"]).arg(program);
     command
 }
+
+/// A client that is ended after its longest run on a busy machine.
+fn limited(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new("timeout");
+    command.arg("180").arg(program);
+    command
+}

@@ -147,8 +147,7 @@ fn logs_in_and_out(project: &Project, address: SocketAddr) -> anyhow::Result<()>
     let mut cookie: Option<String> = None;
     let mut ask = |method: &str, path: &str| {
         let request = Request { method, cookie: cookie.as_deref(), timeout: START_TIMEOUT, ..Request::get(path) };
-        let answer = request.send(address)?;
-        ensure!(answer.status == 200, "{method} {path}: {}: {}\n{}", answer.status, answer.body, shop.tail());
+        let answer = request.ask(address).with_context(|| shop.tail())?;
         let new = answer.cookie.filter(|cookie| cookie.starts_with("session="));
         cookie = new.clone().or(cookie.take());
         anyhow::Ok((answer.body, new))

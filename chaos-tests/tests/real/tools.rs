@@ -1,32 +1,24 @@
 //! Redis's own tools against nodes of a region, also one that leads nothing.
 
-use crate::app::required;
+use crate::{app::required, limited};
 use anyhow::{Context, ensure};
 use sojourn_cluster::backend::REQUEST_TIMEOUT;
 use sojourn_test_kit::{
     Child, Launch,
     cluster::{Region, Spec},
-    wait_until,
+    run, wait_until,
 };
 use std::{
     collections::BTreeSet,
     path::Path,
-    process::Command,
     time::{Duration, Instant},
 };
 
 /// What redis-benchmark is asked to run.
 const TESTS: &str = "set,get,incr,hset,sadd,zadd,mset";
 
-/// Its longest run on a busy machine.
+/// How long a tool may take to show something on a busy machine.
 const TOOL_TIMEOUT: Duration = Duration::from_secs(180);
-
-/// Runs a tool to its end; what it printed.
-fn run(program: &Path, port: u16, arguments: &[&str]) -> anyhow::Result<String> {
-    let mut command = Command::new("timeout");
-    command.arg(TOOL_TIMEOUT.as_secs().to_string()).arg(program).args(["-p", &port.to_string()]).args(arguments);
-    sojourn_test_kit::run(&mut command)
-}
 
 /// Runs a tool, and up to so many times more if the node has looked in vain for a leader for as long as nodes do: a machine that stands
 /// still may cost a shard its leader. Some tools end with an error then, others print it.
@@ -34,7 +26,7 @@ fn run_again(times: usize, program: &Path, port: u16, arguments: &[&str]) -> any
     let mut left = times;
     loop {
         let began = Instant::now();
-        let said = run(program, port, arguments);
+        let said = run(limited(program).args(["-p", &port.to_string()]).args(arguments));
         let text = said.as_ref().map_or_else(ToString::to_string, Clone::clone);
         if left == 0 || !text.contains("has no leader") || began.elapsed() < REQUEST_TIMEOUT {
             return said;

@@ -16,21 +16,28 @@ fn measure(only: &str) -> anyhow::Result<Vec<Value>> {
 }
 
 fn value(rows: &[Value], what: &str) -> anyhow::Result<f64> {
-    rows.iter().find(|row| row["what"] == what).and_then(|row| row["value"].as_f64()).context(format!("no {what}"))
+    rows.iter()
+        .find(|row| row["what"].as_str().is_some_and(|name| name.starts_with(what)))
+        .and_then(|row| row["value"].as_f64())
+        .context(format!("no {what}"))
 }
 
 #[test]
 #[ignore = "long scenario matrix: run by .ci/full"]
 fn every_scenario_of_three_regions_is_measured_and_passes() -> anyhow::Result<()> {
     let rows = measure("writes,lag,reads,bytes,revoke,resurrect,join,lost,frozen")?;
-    assert_eq!(value(&rows, "sessions of revoked users that were found after")? + value(&rows, "undone logouts")?, 0.0);
+    assert_eq!(
+        value(&rows, "sessions of revoked users that were found after")?
+            + value(&rows, "destroyed sessions that came back")?,
+        0.0
+    );
     Ok(())
 }
 
 #[test]
 #[ignore = "nine nodes under load: run by .ci/full"]
 fn a_lost_region_loses_no_write_that_waited_for_another() -> anyhow::Result<()> {
-    assert_eq!(value(&measure("geo")?, "missing after the failover")?, 0.0);
+    assert_eq!(value(&measure("geo")?, "acknowledged writes lost with a region")?, 0.0);
     Ok(())
 }
 
@@ -39,7 +46,7 @@ fn a_lost_region_loses_no_write_that_waited_for_another() -> anyhow::Result<()> 
 fn a_lost_regions_missing_writes_are_reported_and_reconciled() -> anyhow::Result<()> {
     let rows = measure("cut")?;
     // It was partitioned for a second before it was killed, and acknowledged writes all the time.
-    assert!(value(&rows, "reported window")? > 1.0 && value(&rows, "missing after the failover")? > 0.0, "{rows:#?}");
-    assert_eq!(value(&rows, "missing outside it")? + value(&rows, "counts that do not add up")?, 0.0);
+    assert!(value(&rows, "the longest time")? > 1.0 && value(&rows, "missing after the failover")? > 0.0, "{rows:#?}");
+    assert_eq!(value(&rows, "acknowledged writes missing")? + value(&rows, "losses after")?, 0.0);
     Ok(())
 }
