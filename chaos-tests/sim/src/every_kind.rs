@@ -93,7 +93,7 @@ pub fn quick(args: &SimArgs, first: u64, total: Duration) -> anyhow::Result<()> 
 pub fn release(args: &SimArgs, first: u64) -> anyhow::Result<()> {
     let mut failed = run_kinds(args, first, |kind| kind.release);
     println!("-- planted bugs");
-    if let Err(error) = prove::all(args, first) {
+    if let Err(error) = prove::run(args, first, false) {
         failed.push(format!("planted bugs: {error}"));
     }
     if failed.is_empty() { Ok(()) } else { bail!("{}", failed.join("; ")) }
@@ -116,9 +116,10 @@ impl Kind {
 
     /// The same options for worlds of this kind.
     fn of(&self, args: &SimArgs) -> SimArgs {
-        let [losses, areas, migration, availability] =
+        let [losses, areas, migrates, availability] =
             [Losses, Areas, Migration, Availability].map(|flag| self.flags.contains(&flag));
-        SimArgs { regions: self.regions, losses, areas, migration, availability, ..args.clone() }
+        let shared = Plan { regions: self.regions, losses, areas, migrates, availability, ..args.shared };
+        SimArgs { shared, ..args.clone() }
     }
 }
 

@@ -32,43 +32,66 @@ pub enum Staying {
 }
 
 /// One run of the simulation. The same plan gives the same trace.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, clap::Args)]
 pub struct Plan {
     /// Everything else is drawn from it.
+    #[arg(skip)]
     pub seed: u64,
     /// Nodes of the region, where it is alone.
+    #[arg(skip)]
     pub nodes: u64,
-    /// Regions of the world.
-    pub regions: u16,
     /// How long faults go on, in virtual time.
+    #[arg(skip)]
     pub faults: Duration,
-    /// Whether whole regions are lost for so long that others act for them, in some of the runs.
-    pub losses: bool,
-    /// Whether the regions are in areas, in which sessions stay.
-    pub areas: bool,
-    /// Overrides the draw of [`Self::consistency`].
-    pub consistency: Option<Consistency>,
-    /// Overrides the draw of [`Self::races`].
-    pub race: Option<bool>,
-    /// Whether a namespace is migrated from another store, and back.
-    pub migrates: bool,
     /// The planted bug, by name.
+    #[arg(skip)]
     pub plant: Option<&'static str>,
     /// The bug whose circumstances are looked for, by name, whether it is planted or not.
+    #[arg(skip)]
     pub stress: Option<&'static str>,
-    /// Whether every event is printed.
-    pub print: bool,
-    /// Whether it is a run of the availability oracle, which draws its own cluster and workload.
+    /// Regions of the world: 1 to 5.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=i64::from(REGIONS_MAX)))]
+    pub regions: u16,
+    /// Loses whole regions of a world for so long that others take over.
+    #[arg(long)]
+    pub losses: bool,
+    /// Puts the regions into areas of two, in which sessions stay: from the start, or now and then.
+    #[arg(long, requires = "regions")]
+    pub areas: bool,
+    /// The consistency: strong, bounded or local. By default each seed draws one.
+    #[arg(long, requires = "regions", value_parser = consistency)]
+    pub consistency: Option<Consistency>,
+    /// Whether Redis clients of all regions race on a few keys, in runs that can check them. By default each seed draws that.
+    #[arg(long, requires = "regions")]
+    pub race: Option<bool>,
+    /// Migrates a namespace from a simulated store and back, while users in all regions log in, save and log out.
+    #[arg(long = "migration", requires = "regions", conflicts_with_all = ["race", "areas"])]
+    pub migrates: bool,
+    /// Checks that users are served: three regions, Redis clients that never retry, and one fault or none.
+    #[arg(long, conflicts_with_all = ["regions", "losses", "nodes", "stress", "seconds"])]
     pub availability: bool,
-    /// Whether such a run checks forecasts instead.
+    /// Checks forecasts in one to three regions: predicts the outcome of a loss, injects it, and compares.
+    #[arg(long, conflicts_with_all = ["availability", "regions", "losses", "nodes", "stress", "seconds", "plant", "prove"])]
     pub forecasts: bool,
-    /// Overrides the fault that such a run draws.
+    /// The fault of availability runs. By default each seed draws one.
+    #[arg(long, requires = "availability")]
     pub fault: Option<Fault>,
+    /// Prints every event of the run.
+    #[arg(long = "trace")]
+    pub print: bool,
 }
 
 /// The consistency settings by name.
-pub const CONSISTENCIES: [(&str, Consistency); 3] =
+const CONSISTENCIES: [(&str, Consistency); 3] =
     [("strong", Consistency::Strong), ("bounded", Consistency::Bounded), ("local", Consistency::Local)];
+
+fn consistency(name: &str) -> Result<Consistency, &'static str> {
+    let known = CONSISTENCIES.into_iter().find(|(known, _)| *known == name);
+    known.map(|(_, setting)| setting).ok_or("use strong, bounded or local")
+}
+
+/// The most regions of a world under simulation.
+pub const REGIONS_MAX: u16 = 5;
 
 /// See [`Plan::has_large_sessions`].
 pub const PART_BYTES: usize = 2 << 10;

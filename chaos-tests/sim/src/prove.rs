@@ -2,7 +2,7 @@
 //! so a change of the product's schedules needs no change here.
 
 use super::{
-    Report,
+    Plan, Report,
     bugs::{ANY, BUGS, Search},
     runner::{SimArgs, one},
     scene::Stage,
@@ -18,39 +18,29 @@ use std::{
 /// Seeds after which a search fails. A bug that one seed in twenty exposes survives them in one search out of 28 000.
 const SEEDS_MAX: u64 = 200;
 
-/// Searches for every bug, or for that of `--plant`. A catch counts only if the same seed passes without the bug.
+/// Searches for every bug, or for that of `--plant`. A catch counts only if the same seed passes without the bug. A quick search
+/// takes the bugs that are quick to catch, without such control runs.
 ///
-/// # Errors
-/// A bug was not caught.
-pub fn all(args: &SimArgs, first: u64) -> anyhow::Result<()> {
-    let (wanted, _) = args.bugs()?;
-    let bugs = BUGS.into_iter().filter(|(name, ..)| wanted.is_none_or(|wanted| wanted == *name));
-    search_each(args, &Vec::from_iter(bugs.map(|(name, stage, ..)| (name, stage))), first, true)
-}
-
-/// Searches for the bugs that are quick to catch, without control runs.
-///
-/// # Errors
-/// A bug was not caught.
-pub fn quick(args: &SimArgs, first: u64) -> anyhow::Result<()> {
-    let bugs = BUGS.into_iter().filter(|(_, _, search, ..)| *search == Search::Quick);
-    search_each(args, &Vec::from_iter(bugs.map(|(name, stage, ..)| (name, stage))), first, false)
-}
-
 /// Each thread takes a bug of its own, so that no seed is run beyond the first catch.
+///
+/// # Errors
+/// A bug was not caught.
 #[allow(clippy::print_stdout)]
-fn search_each(args: &SimArgs, bugs: &[(&'static str, Stage)], first: u64, has_control: bool) -> anyhow::Result<()> {
+pub fn run(args: &SimArgs, first: u64, is_quick: bool) -> anyhow::Result<()> {
+    let (wanted, _) = args.bugs()?;
+    let mut bugs = BUGS.to_vec();
+    bugs.retain(|(name, _, search, ..)| wanted.is_none_or(|it| it == *name) && (!is_quick || *search == Search::Quick));
     let (started, next) = (Instant::now(), AtomicUsize::new(0));
     println!("{:<34}{:>6}{:>9}  caught by", "planted bug", "seeds", "seconds");
     let work = || -> anyhow::Result<Vec<&str>> {
         let mut missed = Vec::new();
-        while let Some(&(plant, stage)) = bugs.get(next.fetch_add(1, Ordering::Relaxed)) {
+        while let Some(&(plant, stage, ..)) = bugs.get(next.fetch_add(1, Ordering::Relaxed)) {
             if !args.has_time(started) {
                 println!("{plant:<34}  left out: the time was over");
                 continue;
             }
             let began = Instant::now();
-            let Some(report) = search(args, (plant, stage), first, has_control)? else {
+            let Some(report) = search(args, (plant, stage), first, !is_quick)? else {
                 missed.push(plant);
                 continue;
             };
@@ -77,8 +67,8 @@ fn search(
     has_control: bool,
 ) -> anyhow::Result<Option<Report>> {
     let (regions, seconds) = if stage == Stage::Region { (1, 6) } else { (3, 3) };
-    let args =
-        SimArgs { regions, losses: stage == Stage::Losses, areas: stage == Stage::Areas, seconds, ..args.clone() };
+    let shared = Plan { regions, losses: stage == Stage::Losses, areas: stage == Stage::Areas, ..args.shared };
+    let args = SimArgs { shared, seconds, ..args.clone() };
     for seed in first..first + SEEDS_MAX {
         let report = one(&args, args.plan(seed, Some(plant), Some(plant)))?;
         if !is_caught(&report) {

@@ -12,7 +12,6 @@ use super::{
     soak,
 };
 use anyhow::{Context, bail};
-use sojourn_core::policy::Consistency;
 use sojourn_storage::env::memory_bytes;
 use std::{
     iter,
@@ -27,9 +26,6 @@ use std::{
 
 /// How long a quick run takes, in seconds, unless somebody says otherwise.
 const QUICK_SECONDS: u64 = 600;
-
-/// The most regions of a world under simulation.
-const REGIONS_MAX: u16 = 5;
 
 /// Runs one or more regions in virtual time, with faults drawn from seeds.
 #[derive(Clone, Debug, clap::Parser)]
@@ -68,41 +64,13 @@ pub struct SimArgs {
     /// Nodes of a region that is alone, 3 or 5; by default 5 for every eighth seed.
     #[arg(long)]
     pub(super) nodes: Option<u64>,
-    /// Regions of the world: 1 to 5.
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=i64::from(REGIONS_MAX)))]
-    pub(super) regions: u16,
-    /// Loses whole regions of a world for so long that others take over.
-    #[arg(long)]
-    pub(super) losses: bool,
-    /// Puts the regions into areas of two, in which sessions stay: from the start, or now and then.
-    #[arg(long, requires = "regions")]
-    pub(super) areas: bool,
-    /// The consistency: strong, bounded or local. By default each seed draws one.
-    #[arg(long, requires = "regions", value_parser = consistency)]
-    pub(super) consistency: Option<Consistency>,
-    /// Whether Redis clients of all regions race on a few keys, in runs that can check them. By default each seed draws that.
-    #[arg(long, requires = "regions")]
-    pub(super) race: Option<bool>,
-    /// Migrates a namespace from a simulated store and back, while users in all regions log in, save and log out.
-    #[arg(long, requires = "regions", conflicts_with_all = ["race", "areas"])]
-    pub(super) migration: bool,
-    /// Checks that users are served: three regions, Redis clients that never retry, and one fault or none.
-    #[arg(long, conflicts_with_all = ["regions", "losses", "nodes", "stress", "seconds"])]
-    pub(super) availability: bool,
-    /// Checks forecasts in one to three regions: predicts the outcome of a loss, injects it, and compares.
-    #[arg(long, conflicts_with_all = ["availability", "regions", "losses", "nodes", "stress", "seconds", "plant", "prove"])]
-    pub(super) forecasts: bool,
-    /// The fault of availability runs. By default each seed draws one.
-    #[arg(long, requires = "availability")]
-    pub(super) fault: Option<availability::Fault>,
+    #[command(flatten)]
+    pub(super) shared: Plan,
     /// How long faults go on in each run, in seconds of virtual time.
     #[arg(long, default_value_t = 8)]
     pub(super) seconds: u64,
-    /// Prints every event of the run.
-    #[arg(long)]
-    pub(super) trace: bool,
     /// Prints what the nodes log among these events, such as `info` or `openraft=debug`.
-    #[arg(long, requires_all = ["seed", "trace"])]
+    #[arg(long, requires_all = ["seed", "print"])]
     pub(super) log: Option<String>,
     /// Plants every bug in turn, or the one given, and tries seeds from `--first-seed` on until an oracle catches it.
     #[arg(long)]
@@ -127,38 +95,17 @@ impl SimArgs {
     pub(super) fn plan(&self, seed: u64, plant: Option<&'static str>, stress: Option<&'static str>) -> Plan {
         let nodes = self.nodes.unwrap_or(if seed.is_multiple_of(8) { 5 } else { 3 });
         let faults = Duration::from_secs(self.seconds);
-        let several = if plan::needs_five(stress) { REGIONS_MAX } else { self.regions };
-        let regions = if self.forecasts {
-            [1, 2, 2, 3, 3][(seed % 5) as usize]
-        } else if self.availability {
-            3
-        } else if self.regions > 1 {
-            several
-        } else {
-            1
+        let Plan { regions, areas, migrates, availability, forecasts, .. } = self.shared;
+        let regions = match regions {
+            _ if forecasts => [1, 2, 2, 3, 3][(seed % 5) as usize],
+            _ if availability => 3,
+            2.. if plan::needs_five(stress) => plan::REGIONS_MAX,
+            _ => regions,
         };
-        let (losses, areas) = (self.losses, self.areas && regions > 1);
-        let (consistency, race) = (self.consistency, self.race);
-        let migrates = self.migration && regions > 1;
-        let plan = Plan {
-            seed,
-            nodes,
-            regions,
-            faults,
-            losses,
-            areas,
-            consistency,
-            race,
-            migrates,
-            plant,
-            stress,
-            print: self.trace,
-            availability: self.availability || self.forecasts,
-            forecasts: self.forecasts,
-            fault: self.fault,
-        };
-        let regions = if plan.scene() == Some(Scene::TwoRegions) { 2 } else { regions };
-        Plan { regions, ..plan }
+        let (areas, migrates, availability) =
+            (areas && regions > 1, migrates && regions > 1, availability || forecasts);
+        let plan = Plan { seed, nodes, regions, faults, areas, migrates, plant, stress, availability, ..self.shared };
+        Plan { regions: if plan.scene() == Some(Scene::TwoRegions) { 2 } else { regions }, ..plan }
     }
 
     /// The bug that is planted, and the one whose faults are preferred.
@@ -185,14 +132,11 @@ impl SimArgs {
 #[allow(clippy::print_stdout)]
 pub fn run(args: &SimArgs) -> anyhow::Result<()> {
     catch_panics();
-    if args.prove && args.availability {
+    if args.prove && args.shared.availability {
         return availability::prove::run(args, args.first_seed);
     }
-    if args.prove {
-        return prove::all(args, args.first_seed);
-    }
-    if args.prove_quick {
-        return prove::quick(args, args.first_seed);
+    if args.prove || args.prove_quick {
+        return prove::run(args, args.first_seed, args.prove_quick);
     }
     if let Some(seed) = args.seed {
         let (plant, stress) = args.bugs()?;
@@ -262,11 +206,6 @@ pub(super) fn run_seeds(args: &SimArgs, first: u64, count: u64, until: Option<In
         return Ok(());
     }
     demand(args, &coverage, runs)
-}
-
-fn consistency(name: &str) -> Result<Consistency, &'static str> {
-    let known = plan::CONSISTENCIES.into_iter().find(|(known, _)| *known == name);
-    known.map(|(_, setting)| setting).ok_or("use strong, bounded or local")
 }
 
 /// The bug called `name`.
@@ -435,13 +374,13 @@ const RUNS_OF_LOSSES_DEMANDED: u64 = 50;
 
 /// Fails where the seeds did not reach what they are for; a few seeds need not.
 fn demand(args: &SimArgs, coverage: &Coverage, runs: u64) -> anyhow::Result<()> {
-    let (demanded, on_one, runs_min) = match Stage::of(args.regions, args.losses, args.areas) {
+    let (demanded, on_one, runs_min) = match Stage::of(args.shared.regions, args.shared.losses, args.shared.areas) {
         Stage::Region => (&DEMANDED[..], &faults::ON_ONE[..], RUNS_DEMANDED),
         Stage::Losses => (&DEMANDED_OF_LOSSES[..], &[][..], RUNS_OF_LOSSES_DEMANDED),
         Stage::Areas => (&DEMANDED_OF_AREAS[..], &[][..], RUNS_OF_LOSSES_DEMANDED),
         Stage::World => (&DEMANDED_OF_WORLDS[..], &[][..], RUNS_DEMANDED),
     };
-    if runs < runs_min || args.availability || args.forecasts {
+    if runs < runs_min || args.shared.availability || args.shared.forecasts {
         return Ok(());
     }
     // A third of the runs play a scene and meet few other faults.
