@@ -16,13 +16,13 @@ use sojourn_cluster::{
     backend::{Backend, Unavailable},
     pipeline::rename,
 };
-use sojourn_core::{Answer, Command, Key, Outcome, Refusal, Request};
+use sojourn_core::{Answer, Command, Key, Outcome, Refusal, Request, Version};
 use sojourn_storage::env::tasks;
 use std::{sync::Arc, time::Duration};
-use tokio::sync::watch;
+use tokio::{sync::watch, task::JoinHandle};
 
-/// How often a client asks in all before it gives up.
-const TRIES: u32 = 4;
+/// How often a client asks in all before it gives up, and its longest pause between two tries, in ms.
+const RETRIES: (u32, u64) = (4, 400);
 
 /// How long a reader waits for an answer.
 const PATIENCE: Duration = Duration::from_millis(250);
@@ -33,7 +33,7 @@ const REPEAT_AFTER_MS_MAX: u64 = 3_000;
 
 /// After this time nobody asks again: what was answered is remembered for a few minutes only. Without suspended machines it never
 /// takes so long.
-pub const ASKS_AGAIN_WITHIN: Duration = Duration::from_secs(60);
+const ASKS_AGAIN_WITHIN: Duration = Duration::from_secs(60);
 
 /// What a client is there for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,8 +58,8 @@ pub struct Client {
     part: Part,
     taste: Taste,
     sequence: u64,
-    /// The node that it prefers.
-    home: usize,
+    /// The node that it prefers, if it prefers one.
+    home: Option<usize>,
     /// The longest pause between two questions.
     pause_ms_max: u64,
 }
@@ -67,7 +67,7 @@ pub struct Client {
 impl Client {
     /// Client `number`, from 1.
     pub fn new(world: Arc<World>, number: u64, part: Part, cells: Vec<Cell>, rng: &mut StdRng) -> Self {
-        let home = rng.random_range(0..world.machines.len());
+        let home = Some(rng.random_range(0..world.machines.len())).filter(|_| part == Part::Both);
         let pause_ms_max = rng.random_range(5..150);
         let wanted = |cell: &Cell| part != Part::Traveller || cell.nature == Nature::Moving;
         let cells = cells.into_iter().filter(wanted).collect();
@@ -96,21 +96,10 @@ impl Client {
         }
     }
 
-    fn node(&mut self) -> usize {
-        let nodes = self.world.machines.len();
-        let rng = &mut self.taste.rng;
-        let node =
-            if self.part == Part::Both && rng.random_ratio(2, 3) { self.home } else { rng.random_range(0..nodes) };
-        if self.world.is_reserved(node) { (node + 1) % nodes } else { node }
-    }
-
     /// Asks for a write, and again after a while although it was told.
     async fn write_twice(&mut self) {
         let commands = self.taste.logged();
-        let (call, commands, told) = self.write(commands).await;
-        if !matches!(told, Told::Outcomes(_)) {
-            return;
-        }
+        let (call, commands, Told::Outcomes(_)) = self.write(commands).await else { return };
         let wait_ms = self.taste.rng.random_range(0..=REPEAT_AFTER_MS_MAX);
         let asked_at = self.world.suspended.total();
         tokio::time::sleep(Duration::from_millis(wait_ms)).await;
@@ -118,7 +107,8 @@ impl Client {
         if self.world.suspended.total() > asked_at + ASKS_AGAIN_WITHIN {
             return;
         }
-        if let Told::Outcomes(outcomes) = self.try_write(&commands).await {
+        let attempt = send(&self.world, self.home, &commands, &mut self.taste.rng);
+        if let Told::Outcomes(outcomes) = told(&self.world.ledger, attempt).await {
             self.world.ledger.told_again(call, outcomes);
         }
     }
@@ -126,7 +116,7 @@ impl Client {
     async fn read(&mut self, key: Key) {
         let _under_way = self.world.begin_request().await;
         let query = asking::get(&key);
-        let node = self.node();
+        let node = node(&self.world, self.home, &mut self.taste.rng);
         let Some(running) = self.world.running(node) else { return };
         let call = self.world.ledger.asked(self.number, Asked::Read { query: query.clone(), answer: None });
         let read = running.read(query);
@@ -141,7 +131,7 @@ impl Client {
     /// Asks for a rename once: by which steps it goes on if nobody answers is the region's business.
     async fn rename(&mut self, rename: Rename) {
         let _under_way = self.world.begin_request().await;
-        let node = self.node();
+        let node = node(&self.world, self.home, &mut self.taste.rng);
         let Some(running) = self.world.running(node) else { return };
         let call = self.world.ledger.asked(self.number, Asked::Rename { rename: rename.clone(), told: None });
         let Rename { rules, from, to, replace } = rename;
@@ -174,50 +164,74 @@ impl Client {
         }
         let asked = Asked::Write { commands: commands.clone(), told: Told::Unknown };
         let call = self.world.ledger.asked(self.number, asked);
-        let (mut told, mut doubt, asked_at) = (Told::Unknown, false, self.world.suspended.total());
-        for turn in 0..TRIES {
-            if turn > 0 {
-                let pause_ms = self.taste.rng.random_range(1..400);
-                tokio::time::sleep(Duration::from_millis(pause_ms)).await;
-                if self.world.suspended.total() > asked_at + ASKS_AGAIN_WITHIN {
-                    break;
-                }
-                self.world.ledger.count("writes asked again");
-            }
-            match self.try_write(&commands).await {
-                Told::Unknown => (told, doubt) = (Told::Unknown, true),
-                Told::Nothing(_) if doubt => {}
-                certain => told = certain,
-            }
-            if let Told::Outcomes(outcomes) = &told {
-                commands.iter().zip(outcomes).for_each(|(command, outcome)| self.learn(command, outcome));
-                break;
-            }
+        let (world, home) = (&self.world, self.home);
+        let attempt = |rng: &mut StdRng| send(world, home, &commands, rng);
+        let told = until_told((world, &world.ledger), RETRIES, &mut self.taste.rng, attempt).await;
+        if let Told::Outcomes(outcomes) = &told {
+            let seen = commands.iter().zip(outcomes);
+            self.taste.versions.extend(seen.filter_map(|(command, told)| Some((command.key.clone(), version(told)?))));
         }
         self.world.ledger.told(call, told.clone());
         (call, commands, told)
     }
+}
 
-    async fn try_write(&mut self, commands: &[Command]) -> Told {
-        let node = self.node();
-        let Some(running) = self.world.running(node) else { return Told::Nothing("no node there".to_owned()) };
-        let commands = commands.to_vec();
-        let write = running.spawn(|node| async move { node.store.write(commands).await });
-        write.await.map_or(Told::Unknown, |results| told(&self.world.ledger, results))
+/// Some node; mostly the one that a client prefers.
+fn node(world: &World, home: Option<usize>, rng: &mut StdRng) -> usize {
+    let nodes = world.machines.len();
+    let node = home.filter(|_| rng.random_ratio(2, 3)).unwrap_or_else(|| rng.random_range(0..nodes));
+    if world.is_reserved(node) { (node + 1) % nodes } else { node }
+}
+
+fn send(world: &World, home: Option<usize>, commands: &[Command], rng: &mut StdRng) -> Attempt {
+    let (running, commands) = (world.running(node(world, home, rng)).ok_or("no node there")?, commands.to_vec());
+    Ok(running.spawn(|node| async move { node.store.write(commands).await }))
+}
+
+/// Writes that a node has been asked for, or why none was asked.
+pub type Attempt = Result<JoinHandle<Vec<Result<Outcome, Unavailable>>>, &'static str>;
+
+/// Asks for the same writes until it is told their outcomes, or gives up.
+pub async fn until_told(
+    (world, ledger): (&World, &Ledger),
+    (tries, pause_ms_max): (u32, u64),
+    rng: &mut StdRng,
+    attempt: impl Fn(&mut StdRng) -> Attempt,
+) -> Told {
+    let (mut refusal, mut is_in_doubt, asked_at) = (String::new(), false, world.suspended.total());
+    for turn in 0..tries {
+        if turn > 0 {
+            tokio::time::sleep(Duration::from_millis(rng.random_range(1..pause_ms_max))).await;
+            if world.suspended.total() > asked_at + ASKS_AGAIN_WITHIN {
+                break;
+            }
+            ledger.count("writes asked again");
+        }
+        match told(ledger, attempt(rng)).await {
+            Told::Unknown => is_in_doubt = true,
+            Told::Nothing(why) => refusal = why,
+            outcomes @ Told::Outcomes(_) => return outcomes,
+        }
     }
+    if is_in_doubt { Told::Unknown } else { Told::Nothing(refusal) }
+}
 
-    fn learn(&mut self, command: &Command, outcome: &Outcome) {
-        let version = match outcome {
-            Outcome::Written { version, .. } => *version,
-            Outcome::Refused(Refusal::Conflict { current }) => current.version,
-            _ => return,
-        };
-        self.taste.versions.insert(command.key.clone(), version);
+/// The version of its session that an outcome shows.
+pub fn version(outcome: &Outcome) -> Option<Version> {
+    match outcome {
+        Outcome::Written { version, .. } => Some(*version),
+        Outcome::Refused(Refusal::Conflict { current }) => Some(current.version),
+        _ => None,
     }
 }
 
 /// What the results of a batch tell its client. Counts the errors.
-pub fn told(ledger: &Ledger, results: Vec<Result<Outcome, Unavailable>>) -> Told {
+async fn told(ledger: &Ledger, attempt: Attempt) -> Told {
+    let results = match attempt {
+        Ok(write) => write.await,
+        Err(why) => return Told::Nothing(why.to_owned()),
+    };
+    let Ok(results) = results else { return Told::Unknown };
     let (mut outcomes, mut refusal) = (Vec::new(), None);
     for result in results {
         match result {

@@ -10,6 +10,7 @@ use super::{
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use sojourn_cluster::status::GroupName;
 use sojourn_consensus::peers::simulated::Weather;
+use sojourn_core::NodeId;
 use sojourn_storage::env::{simulated::SyncDelay, tasks};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::mpsc;
@@ -263,6 +264,11 @@ async fn black_out_under_load(world: &Arc<World>, end: Duration, rng: &mut StdRn
     }
 }
 
+/// All ways between some nodes and others, in both directions.
+pub fn between(these: &[NodeId], those: &[NodeId]) -> Vec<(NodeId, NodeId)> {
+    these.iter().flat_map(|here| those.iter().flat_map(move |there| [(*here, *there), (*there, *here)])).collect()
+}
+
 fn cut(world: &Arc<World>, fault: Fault, machine: usize, rng: &mut StdRng) -> Box<dyn FnOnce(&World) + Send> {
     let id = world.machines[machine].id;
     let others: Vec<_> = world.machines.iter().map(|machine| machine.id).filter(|other| *other != id).collect();
@@ -272,16 +278,9 @@ fn cut(world: &Arc<World>, fault: Fault, machine: usize, rng: &mut StdRng) -> Bo
         _ => (true, true),
     };
     let hit = if fault == Fault::Pair { others.choose(rng).into_iter().copied().collect() } else { others };
-    let set = move |world: &World, cut: bool| {
-        for other in &hit {
-            if out {
-                world.network.cut(id, *other, cut);
-            }
-            if back {
-                world.network.cut(*other, id, cut);
-            }
-        }
-    };
+    let mut ways = between(&[id], &hit);
+    ways.retain(|(from, _)| if *from == id { out } else { back });
+    let set = move |world: &World, cut: bool| ways.iter().for_each(|(from, to)| world.network.cut(*from, *to, cut));
     set(world, true);
     Box::new(move |world| set(world, false))
 }

@@ -14,7 +14,7 @@ mod memory;
 mod owners;
 mod renames;
 pub mod replicas;
-mod retries;
+pub mod retries;
 mod search;
 mod stamps;
 mod told;

@@ -32,39 +32,48 @@ fn repeats(evidence: &Evidence<'_>, findings: &mut Findings) {
     }
 }
 
-/// Every addition brings a number of its own, and the sum is what was acknowledged and at most what was asked.
+/// The additions to counters. Each brings a number of its own, and the sum is what was acknowledged and at most what was asked.
+#[derive(Default)]
+pub struct Additions<'a>(BTreeMap<&'a Key, (BTreeSet<i64>, i64)>);
+
+impl<'a> Additions<'a> {
+    /// Takes in the addition at a position of the call with this number.
+    pub fn add(&mut self, key: &'a Key, (number, position): (usize, usize), told: &Told, findings: &mut Findings) {
+        let (sums, unknown) = self.0.entry(key).or_default();
+        match told {
+            Told::Outcomes(outcomes) => match outcomes.get(position) {
+                Some(Outcome::Count(sum)) if sums.insert(*sum) => {}
+                other => findings.report(format!("call {number}: an addition was told {other:?}, or another was too")),
+            },
+            Told::Unknown => *unknown += 1,
+            Told::Nothing(_) => {}
+        }
+    }
+
+    /// Judges the sum that a counter has at some place in the end.
+    pub fn judge(&self, key: &Key, place: &str, sum: i64, findings: &mut Findings) {
+        let (acknowledged, unknown) = self.0.get(key).map_or((0, 0), |(sums, unknown)| (sums.len() as i64, *unknown));
+        if sum < acknowledged || sum > acknowledged + unknown {
+            findings.report(format!("{place}: {key:?} is {sum} after {acknowledged} additions and {unknown} in doubt"));
+        }
+    }
+}
+
 fn counters(evidence: &Evidence<'_>, findings: &mut Findings) {
-    let mut told: BTreeMap<&Key, BTreeSet<i64>> = BTreeMap::new();
-    let mut unknown: BTreeMap<&Key, i64> = BTreeMap::new();
+    let mut additions = Additions::default();
+    let counters = evidence.cells.iter().filter(|cell| cell.nature == Nature::Counter).flat_map(|cell| &cell.keys);
+    let counters = BTreeSet::from_iter(counters);
     for (number, call) in evidence.book.calls.iter().enumerate() {
-        let Asked::Write { commands, told: answer } = &call.asked else { continue };
+        let Asked::Write { commands, told } = &call.asked else { continue };
         for (position, command) in commands.iter().enumerate() {
-            let counter = evidence.cell(&command.key).is_some_and(|cell| cell.nature == Nature::Counter);
-            if !counter || !matches!(command.op, Op::Increment { .. }) {
-                continue;
-            }
-            match answer {
-                Told::Outcomes(outcomes) => match &outcomes[position] {
-                    Outcome::Count(sum) if told.entry(&command.key).or_default().insert(*sum) => {}
-                    other => {
-                        findings.report(format!("call {number}: an addition was told {other:?}, or another was too"))
-                    }
-                },
-                Told::Unknown => *unknown.entry(&command.key).or_default() += 1,
-                Told::Nothing(_) => {}
+            if counters.contains(&command.key) && matches!(command.op, Op::Increment { .. }) {
+                additions.add(&command.key, (number, position), told, findings);
             }
         }
     }
-    for key in evidence.cells.iter().filter(|cell| cell.nature == Nature::Counter).flat_map(|cell| &cell.keys) {
-        let acknowledged = told.get(key).map_or(0, |sums| sums.len() as i64);
-        let at_most = acknowledged + unknown.get(key).copied().unwrap_or(0);
+    for key in counters {
         for &number in evidence.holders(evidence.shard_of(key)) {
-            let sum = value(evidence, number, key);
-            if sum < acknowledged || sum > at_most {
-                findings.report(format!(
-                    "node {number}: {acknowledged} additions were acknowledged and {at_most} asked for, the sum is {sum}"
-                ));
-            }
+            additions.judge(key, &format!("node {number}"), value(evidence, number, key), findings);
         }
     }
 }

@@ -7,7 +7,7 @@ use super::{
     workload::{Nature, Taste, rules},
 };
 use crate::{
-    client::{ASKS_AGAIN_WITHIN, name, told},
+    client::{Attempt, name, until_told, version},
     ledger::Told,
 };
 use rand::{Rng, SeedableRng, rngs::StdRng};
@@ -15,12 +15,12 @@ use sojourn_cluster::backend::{
     Backend,
     bulk::{BulkOperation, BulkOutcome},
 };
-use sojourn_core::{Answer, Command, Key, Op, Outcome, Projection, Query, Refusal, Request, Token, Version};
+use sojourn_core::{Answer, Key, Op, Outcome, Projection, Query, Request, Token, Version};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::sync::watch;
 
-/// How often a client asks in all before it gives up.
-const TRIES: u32 = 3;
+/// How often a client asks in all before it gives up, and its longest pause between two tries, in ms.
+const RETRIES: (u32, u64) = (3, 600);
 
 /// See [`crate::Plan::has_short_timeouts`].
 const SHORT_TIMEOUT: Duration = Duration::from_millis(300);
@@ -115,33 +115,19 @@ impl Client {
         command.request = Request { origin: self.number, sequence: self.sequence, settled: self.sequence };
         let asked = Asked::Write { command: Box::new(command.clone()), told: Told::Unknown };
         let call = self.regions.history.asked(self.number, region, asked);
-        let (mut told, mut is_in_doubt, asked_at) = (Told::Unknown, false, self.regions.suspended());
-        for turn in 0..TRIES {
-            if turn > 0 {
-                tokio::time::sleep(Duration::from_millis(self.rng.random_range(1..600))).await;
-                if self.regions.suspended() > asked_at + ASKS_AGAIN_WITHIN {
-                    break;
-                }
-                self.regions.history.ledger.count("writes asked again");
-            }
-            match self.try_write(region, &command).await {
-                Told::Unknown => (told, is_in_doubt) = (Told::Unknown, true),
-                Told::Nothing(_) if is_in_doubt => {}
-                certain => told = certain,
-            }
-            if let Told::Outcomes(outcomes) = &told {
-                outcomes.iter().for_each(|outcome| self.learn(&command, outcome));
-                break;
+        let world = &self.regions.all[region];
+        let attempt = |rng: &mut StdRng| -> Attempt {
+            let (running, command) = (world.any(rng).ok_or("the node is down")?, command.clone());
+            Ok(running.spawn(|node| async move { vec![node.store.write_one(command).await] }))
+        };
+        let told = until_told((world, &self.regions.history.ledger), RETRIES, &mut self.rng, attempt).await;
+        if let Told::Outcomes(outcomes) = &told {
+            self.seen.extend(version(&outcomes[0]).map(|version| (command.key.clone(), version)));
+            if let Outcome::Written { incarnation, version, .. } = outcomes[0] {
+                self.pass_along(command.key, Token { incarnation, version, ended: false });
             }
         }
         self.regions.history.told(call, told);
-    }
-
-    /// Asks once.
-    async fn try_write(&mut self, region: usize, command: &Command) -> Told {
-        let write = self.regions.all[region].any(&mut self.rng).map(|running| running.write(command.clone()));
-        let Some(write) = write else { return Told::Nothing("the node is down".to_owned()) };
-        write.await.map_or(Told::Unknown, |result| told(&self.regions.history.ledger, vec![result]))
     }
 
     fn pass_along(&mut self, key: Key, token: Token) {
@@ -149,19 +135,6 @@ impl Client {
             let known = self.tokens.entry(key).or_insert(token);
             *known = known.joined(token);
         }
-    }
-
-    fn learn(&mut self, command: &Command, outcome: &Outcome) {
-        let version = match outcome {
-            Outcome::Written { incarnation, version, .. } => {
-                let token = Token { incarnation: *incarnation, version: *version, ended: false };
-                self.pass_along(command.key.clone(), token);
-                *version
-            }
-            Outcome::Refused(Refusal::Conflict { current }) => current.version,
-            _ => return,
-        };
-        self.seen.insert(command.key.clone(), version);
     }
 
     /// Has all regions end a user's sessions, as the API does: told when each has acknowledged it.

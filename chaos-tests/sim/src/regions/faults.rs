@@ -3,7 +3,7 @@
 
 use super::Regions;
 use crate::{
-    faults::{Fault as OfNode, bring_about, restart_all},
+    faults::{Fault as OfNode, between, bring_about, restart_all},
     plan::{Losses, Plan},
     scene::Scene,
     world::End,
@@ -172,15 +172,7 @@ fn ways_hit(regions: &Regions, fault: Fault, region: usize, rng: &mut StdRng) ->
 
 /// All ways between the nodes of a region and those of others.
 pub fn ways(regions: &Regions, region: usize, others: impl IntoIterator<Item = usize>) -> Vec<(NodeId, NodeId)> {
-    let mut ways = Vec::new();
-    for other in others {
-        for here in regions.numbers(region) {
-            for there in regions.numbers(other) {
-                ways.extend([(here, there), (there, here)]);
-            }
-        }
-    }
-    ways
+    others.into_iter().flat_map(|other| between(&regions.numbers(region), &regions.numbers(other))).collect()
 }
 
 /// Those of them that lead out of the region.

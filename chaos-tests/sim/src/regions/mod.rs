@@ -153,11 +153,6 @@ impl Regions {
         self.person_waits.store(waits, Ordering::Relaxed);
     }
 
-    /// For how long all machines were suspended so far.
-    pub fn suspended(&self) -> Duration {
-        self.all.first().map_or(Duration::ZERO, |world| world.suspended.total())
-    }
-
     /// Suspends all machines of all regions for a while, with the processes that run on them.
     pub fn suspend(&self, time: Duration) {
         self.history.ledger.note(format_args!("all machines were suspended for {time:?}"));

@@ -3,7 +3,7 @@
 use super::{Player, named};
 use crate::asking::{nameless, set};
 use rand::Rng;
-use sojourn_core::{Command, Expiry, Op, Outcome, Projection, Request};
+use sojourn_core::{Expiry, Op, Outcome, Projection};
 use std::time::Duration;
 
 /// The size of a session that is read again and again, in bytes.
@@ -16,7 +16,7 @@ const READS: usize = 1_150;
 const ORIGIN: u64 = u64::MAX / 2;
 
 pub async fn play(mut player: Player) {
-    let mut sequence = 0;
+    player.client = ORIGIN;
     while player.pause(2_500).await {
         let Some(key) = named("large", 6).get(player.rng.random_range(0..6_usize)).cloned() else { return };
         let Some(leader) = player.leader_of(&key) else { continue };
@@ -25,18 +25,13 @@ pub async fn play(mut player: Player) {
         }
         // Not in the ledger, whose trace would have all of it.
         let reads = vec![(key.clone(), Op::Read { projection: Projection::Whole }); READS];
-        sequence += 1;
-        let request = Request { origin: ORIGIN, sequence, settled: sequence };
-        let op = Op::Exec { watched: Vec::new(), steps: reads };
-        let read = Command { request, ..nameless(&key, op) };
+        let read = player.command(&key, Op::Exec { watched: Vec::new(), steps: reads });
         if let Some(Outcome::Many(_)) = player.write_at(leader, read).await {
             player.world.ledger.count("answers that take all room");
         }
         tokio::time::sleep(Duration::from_millis(player.rng.random_range(200..500))).await;
         // The next request says that the answer is not needed any more.
-        sequence += 1;
-        let request = Request { origin: ORIGIN, sequence, settled: sequence };
-        let settling = Command { request, ..nameless(&key, Op::Destroy) };
+        let settling = player.command(&key, Op::Destroy);
         let _settled = player.write_at(leader, settling).await;
     }
 }

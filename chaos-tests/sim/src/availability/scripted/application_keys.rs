@@ -13,10 +13,8 @@ fn a_save_that_has_checked_a_lock_survives_its_release() {
             let (user, cart, lock) =
                 (User::new(run), format!("{{{number}}}cart"), lock.replace('#', &number.to_string()));
             user.send_all(&format!("SET {cart} old EX 3600;SET {lock} me NX EX 50")).await;
-            run.until(run.scenario.fault_at + seconds(1)).await;
-            user.send_all(&save.replace("$lock", &lock).replace("$cart", &cart)).await;
-            run.until(run.scenario.fault_at + seconds(4)).await;
-            user.send(&format!("DEL {lock}")).await;
+            user.send_at(1_000, &save.replace("$lock", &lock).replace("$cart", &cart)).await;
+            user.send_at(4_000, &format!("DEL {lock}")).await;
             sleep(seconds(5)).await;
             assert_eq!(user.send(&format!("GET {cart}")).await, "saved", "{save} with {lock}");
         };

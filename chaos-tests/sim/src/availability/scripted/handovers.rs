@@ -75,11 +75,9 @@ fn transactions_are_reconciled_whole_and_a_rewrite_as_a_save() {
     cut_off(seconds(9), async |run| {
         let (home, abroad, cut) = (User::new(run), User::at(run, run.scenario.healthy_region()), run.scenario.fault_at);
         home.send_all("MSET {a}from 9 {a}to 0 {b}from 9 {b}to 0;HSET cart items 1").await;
-        run.until(cut + Duration::from_millis(300)).await;
-        home.send_all("MULTI;DECR {a}from;INCR {a}to;EXEC").await;
+        home.send_at(300, "MULTI;DECR {a}from;INCR {a}to;EXEC").await;
         home.send_all("MULTI;DECR {b}from;INCR {b}to;EXEC;MULTI;DEL cart;HSET cart items 2;EXEC").await;
-        run.until(cut + seconds(7)).await;
-        abroad.send_all("DECRBY {a}from 4;HSET cart items 3").await;
+        abroad.send_at(7_000, "DECRBY {a}from 4;HSET cart items 3").await;
         run.until(cut + seconds(13)).await;
         for user in [home, abroad] {
             assert_eq!(user.send("MGET {a}from {a}to {b}from {b}to").await, "5081");
@@ -110,8 +108,7 @@ fn a_region_that_keeps_serving_harms_nobody_and_all_logouts_hold_afterwards() {
         let log_out = async {
             let (home, abroad) = (User::new(run), User::at(run, run.scenario.healthy_region()));
             home.send("MSET here user there user").await;
-            run.until(run.scenario.fault_at + seconds(8)).await;
-            abroad.send_all("DEL there;SET here saved").await;
+            abroad.send_at(8_000, "DEL there;SET here saved").await;
             home.send_all("DEL here;SET there saved").await;
             assert!(run.now() < run.scenario.fault_at + seconds(10), "nothing waits for the link");
             run.until(run.scenario.fault_at + seconds(19)).await;
@@ -166,8 +163,7 @@ fn a_logout_follows_the_renames_of_the_other_side() {
         propose(run, ControlCommand::SetIsolation { keeps_serving: true }).await;
         let (home, abroad) = (User::new(run), User::at(run, run.scenario.healthy_region()));
         home.send("MSET a user b user c user d user").await;
-        run.until(run.scenario.fault_at + seconds(8)).await;
-        home.send_all("DEL a;RENAME b b2;RENAME b2 {b2}3;EXPIRE c 1;SET d saved").await;
+        home.send_at(8_000, "DEL a;RENAME b b2;RENAME b2 {b2}3;EXPIRE c 1;SET d saved").await;
         abroad.send_all("RENAME a a2;DEL b;RENAME c {c}2;RENAME d d2").await;
         run.until(run.scenario.fault_at + seconds(19)).await;
         for user in [home, abroad] {

@@ -67,6 +67,12 @@ impl<'a> User<'a> {
         }
     }
 
+    /// The same at a time after the start of the fault.
+    async fn send_at(&self, ms: u64, commands: &str) {
+        self.0.until(self.0.scenario.fault_at + Duration::from_millis(ms)).await;
+        self.send_all(commands).await;
+    }
+
     async fn try_send(&self, command: &str) -> Option<String> {
         let reply = self.1.send(Operation::Lock, Home::In(self.0.scenario.victim.region), command).await;
         reply.map(|values| values.concat())

@@ -1,4 +1,4 @@
-//! Failures of a part of a region, and failovers that take longer than usual.  
+//! Failures of a part of a region, and failovers that take longer than usual.
 
 use super::*;
 

@@ -40,8 +40,7 @@ fn in_a_long_outage_requests_fail_at_their_deadline_and_no_save_is_lost() {
     cut_off(seconds(18), async |run| {
         let (user, cut) = (User::new(run), run.scenario.fault_at);
         user.send("SET cart replicated").await;
-        run.until(cut + seconds(1)).await;
-        user.send("SET cart acknowledged").await;
+        user.send_at(1_000, "SET cart acknowledged").await;
         run.until(cut + seconds(4)).await;
         let pipeline = ["SET cart refused", "GET cart", "SET cart queued"].map(|command| user.try_send(command));
         let script = async |_| User::new(run).try_send("EVAL return(redis.call('append',KEYS[1],'!')) 1 cart").await;

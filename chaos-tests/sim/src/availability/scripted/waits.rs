@@ -1,6 +1,7 @@
 //! Waits that the contract's bounds are too wide to notice.
 
 use super::*;
+use futures::future::OptionFuture;
 use sojourn_cluster::backend::{Backend, Unavailable};
 use sojourn_core::{NodeId, Op, ShardId, Slot, placement::GroupName};
 
@@ -40,19 +41,22 @@ fn no_lookup_fails_once_a_flapping_region_is_failed_over() {
     });
 }
 
+/// How long one region takes to rename a key of the second to a key of the third, which is created after a pause.
+async fn rename(run: &Arc<Run>, number: usize, pause: Option<Duration>) -> Option<Duration> {
+    let [client, source, target] = [0, 1, 2].map(|steps| Connection::new(run, (number + steps) % 3));
+    let [a, b] = ["a", "b"].map(|key| format!("{{{number}}}{key}"));
+    source.send(Operation::Create, Home::Anywhere, &format!("SET {a} 0")).await?;
+    OptionFuture::from(pause.map(sleep)).await;
+    target.send(Operation::Create, Home::Anywhere, &format!("SET {b} 1")).await?;
+    let sent = run.now();
+    client.send(Operation::Move, Home::Anywhere, &format!("RENAME {a} {b}")).await.map(|_| run.now() - sent)
+}
+
 #[test]
 fn commands_that_move_keys_succeed_over_slow_links() {
     let script = async |run: &Arc<Run>| {
         run.until(run.scenario.fault_at).await;
-        let rename = async |number: usize| {
-            let [client, source, target] = [0, 1, 2].map(|steps| Connection::new(run, (number + steps) % 3));
-            let [a, b] = ["a", "b"].map(|key| format!("{{{number}}}{key}"));
-            source.send(Operation::Create, Home::Anywhere, &format!("SET {a} 0")).await?;
-            target.send(Operation::Create, Home::Anywhere, &format!("SET {b} 1")).await?;
-            let sent = run.now();
-            client.send(Operation::Move, Home::Anywhere, &format!("RENAME {a} {b}")).await.map(|_| run.now() - sent)
-        };
-        let took = join_all((0..9).map(rename)).await;
+        let took = join_all((0..9).map(|number| rename(run, number, None))).await;
         assert!(took.iter().all(Option::is_some), "{took:?}");
     };
     play_script(Fault::DelayJump, |scenario| scenario.is_ack_geo = true, script);
@@ -65,8 +69,7 @@ fn a_handover_wastes_no_round_trip() {
             Connection::new(run, region).send(Operation::Login, Home::In(region), &format!("SET {key} 1")).await;
         }
         run.until(run.scenario.fault_at).await;
-        let control =
-            run.cluster.running(Node { region: 1, machine: 0 }).and_then(|running| running.control).expect("eu is up");
+        let control = up(run, Node { region: 1, machine: 0 }).control.expect("eu has joined");
         let until = async |is_reached: fn(&Phase) -> bool| {
             while !control.watch().borrow().as_ref().is_some_and(|world| is_reached(&world.regions[&RegionId(0)].phase))
             {
@@ -194,18 +197,9 @@ fn a_move_does_not_wait_for_requests_on_other_keys() {
 #[test]
 fn keys_move_between_two_other_regions_without_a_wasted_round_trip() {
     let script = async |run: &Arc<Run>| {
-        let rename = async |number: usize| {
-            let [client, source, target] = [0, 1, 2].map(|steps| Connection::new(run, (number + steps) % 3));
-            let [a, b] = ["a", "b"].map(|key| format!("{{{number}}}{key}"));
-            source.send(Operation::Create, Home::Anywhere, &format!("SET {a} 0")).await;
-            sleep(Duration::from_secs(5 + 5 * number as u64)).await;
-            target.send(Operation::Create, Home::Anywhere, &format!("SET {b} 1")).await;
-            let sent = run.now();
-            client.send(Operation::Move, Home::Anywhere, &format!("RENAME {a} {b}")).await;
-            (run.now() - sent).div_duration_f64(2 * run.scenario.delay)
-        };
-        let round_trips = join_all((0..6).map(rename)).await;
-        assert!(round_trips.iter().all(|count| *count < 6.4), "{round_trips:?}");
+        let took = join_all((0..6).map(|number| rename(run, number, Some(seconds(5 + 5 * number as u64))))).await;
+        let is_quick = |took: Duration| took.div_duration_f64(2 * run.scenario.delay) < 6.4;
+        assert!(took.iter().all(|took| took.is_some_and(is_quick)), "{took:?}");
     };
     play_script(Fault::None, |scenario| scenario.delay = Duration::from_millis(250), script);
 }
