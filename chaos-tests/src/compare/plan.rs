@@ -1,7 +1,7 @@
 //! What is measured, how long, and how often.
 
 use crate::{
-    load::{Distribution, Operation, Stop},
+    load::{Operation, Stop},
     peers::Store,
 };
 use sojourn_test_kit::cluster::Spec;
@@ -57,8 +57,8 @@ pub struct Workload {
     pub connections: usize,
     /// How many requests each sends before it waits. Only stores with the Redis protocol get more than one.
     pub pipeline: u64,
-    /// How often each session is asked for.
-    pub distribution: Distribution,
+    /// Whether some sessions are asked for much more than others.
+    pub is_zipf: bool,
     /// How many sessions there are.
     pub sessions: u64,
 }
@@ -69,7 +69,7 @@ pub(super) const HEADLINE: Workload = Workload {
     value_bytes: 1024,
     connections: 64,
     pipeline: 1,
-    distribution: Distribution::Uniform,
+    is_zipf: false,
     sessions: 50_000,
 };
 
@@ -86,10 +86,7 @@ impl Workload {
 
     /// What makes it differ from the headline's, in a few words.
     pub fn name(&self) -> String {
-        let distribution = match self.distribution {
-            Distribution::Uniform => "",
-            Distribution::Zipf => ", zipf",
-        };
+        let distribution = if self.is_zipf { ", zipf" } else { "" };
         let kib = (self.value_bytes as f64 / 10.24).round() / 100.0;
         let pipeline = if self.pipeline > 1 { format!(", pipelines of {}", self.pipeline) } else { String::new() };
         format!("{} {kib} KiB, {} connections{distribution}{pipeline}", self.operation.name(), self.connections)
@@ -177,7 +174,7 @@ impl Plan {
             workloads.extend([1, 256].map(|connections| Workload { connections, ..headline }));
             workloads.extend([512, 2048, 10_240, 51_200].map(|value_bytes| Workload { value_bytes, ..headline }));
             if operation != Operation::Create {
-                workloads.push(Workload { distribution: Distribution::Zipf, ..headline });
+                workloads.push(Workload { is_zipf: true, ..headline });
             }
         }
         workloads.extend(HEADLINE.pipelined());

@@ -3,7 +3,7 @@
 use super::{Plan, plan::Workload};
 use crate::{
     figures::{in_turn, tell},
-    load::{self, Keys, Load, Measured, Operation},
+    load::{self, Keys, Load, Measured, Operation, Zipf},
     peers::Running,
 };
 use anyhow::Context;
@@ -125,7 +125,8 @@ fn turn(running: &Running, workload: &Workload, plan: &Plan, created: u64) -> an
     let keys = match workload.operation {
         Operation::Create | Operation::Miss => Keys::Counting(created),
         Operation::View | Operation::Extend => Keys::Cycling(created, workload.sessions),
-        Operation::Update | Operation::Get => Keys::drawn(workload.sessions, workload.distribution),
+        Operation::Update | Operation::Get if workload.is_zipf => Keys::Zipf(Zipf::new(workload.sessions)),
+        Operation::Update | Operation::Get => Keys::Uniform(0..workload.sessions),
     };
     let load = Load::new(workload.operation, keys, workload.value_bytes, workload.connections);
     let load = Load { pipeline: workload.pipeline, ..load };

@@ -3,15 +3,6 @@
 use rand::{Rng, rngs::SmallRng};
 use std::ops::Range;
 
-/// How often each session is asked for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Distribution {
-    /// All alike.
-    Uniform,
-    /// Some much more than others, with the exponent 0.99 that YCSB made common.
-    Zipf,
-}
-
 /// Bytes of a key: what connect-redis writes for an express-session, `sess:` and 32 characters.
 pub const KEY_BYTES: usize = 37;
 
@@ -40,7 +31,7 @@ fn scatter(number: u64) -> u64 {
 pub enum Keys {
     /// Any of these, all alike.
     Uniform(Range<u64>),
-    /// Any of so many, some much more than others.
+    /// Any of so many, some much more than others, with the exponent 0.99 that YCSB made common.
     Zipf(Zipf),
     /// Each once, from this number on.
     Counting(u64),
@@ -49,14 +40,6 @@ pub enum Keys {
 }
 
 impl Keys {
-    /// Draws from `count` sessions.
-    pub fn drawn(count: u64, distribution: Distribution) -> Self {
-        match distribution {
-            Distribution::Uniform => Self::Uniform(0..count),
-            Distribution::Zipf => Self::Zipf(Zipf::new(count)),
-        }
-    }
-
     /// The session of the operation that `before` others went ahead of.
     pub fn draw(&self, before: u64, random: &mut SmallRng) -> u64 {
         match self {
@@ -80,7 +63,8 @@ pub struct Zipf {
 impl Zipf {
     const EXPONENT: f64 = 0.99;
 
-    fn new(count: u64) -> Self {
+    /// For so many sessions.
+    pub fn new(count: u64) -> Self {
         let zeta = |count: u64| (1..=count).map(|rank| (rank as f64).powf(-Self::EXPONENT)).sum::<f64>();
         let whole = zeta(count);
         let eta = (1.0 - (2.0 / count as f64).powf(1.0 - Self::EXPONENT)) / (1.0 - zeta(2) / whole);
@@ -115,7 +99,7 @@ mod tests {
     #[test]
     fn zipf_prefers_few_sessions_and_stays_in_range() {
         let mut random = SmallRng::seed_from_u64(1);
-        let keys = Keys::drawn(10_000, Distribution::Zipf);
+        let keys = Keys::Zipf(Zipf::new(10_000));
         let mut hits = BTreeMap::<u64, u64>::new();
         for _ in 0..100_000 {
             *hits.entry(keys.draw(0, &mut random)).or_default() += 1;

@@ -18,7 +18,7 @@ mod values;
 
 pub use drive::{Load, Measured, Stop, fill, fill_pipelined};
 pub use etcd::leads as etcd_leads;
-pub use keys::{Distribution, KEY_BYTES, Keys, key_of};
+pub use keys::{KEY_BYTES, Keys, Zipf, key_of};
 pub use nats::create_bucket as create_nats_bucket;
 pub(crate) use net::{connect, runtime};
 pub use resp::Login;

@@ -122,9 +122,9 @@ impl RespConnection {
     }
 
     async fn answers(&mut self, mut count: usize, is_expected: impl Fn(Glance<'_>) -> bool) -> anyhow::Result<u64> {
-        let mut refused = 0;
+        let (mut refused, mut used) = (0, 0);
         while count > 0 {
-            let Some((reply, length)) = glance(&self.input)? else {
+            let Some((reply, length)) = glance(&self.input[used..])? else {
                 ensure!(self.stream.read_buf(&mut self.input).await? > 0, "the server closed the connection");
                 continue;
             };
@@ -133,9 +133,9 @@ impl RespConnection {
                 Glance::Error(text) => bail!("refused: {}", String::from_utf8_lossy(text)),
                 _ => ensure!(is_expected(reply), "an unexpected reply: {reply:?}"),
             }
-            self.input.drain(..length);
-            count -= 1;
+            (used, count) = (used + length, count - 1);
         }
+        self.input.drain(..used);
         Ok(refused)
     }
 }
