@@ -128,31 +128,42 @@ pub(super) fn name_sessions(
     command: &mut Command,
     mut delayed_read: impl FnMut(&Key) -> Option<Basis>,
 ) {
-    let Some(caller) = &context.caller else { return };
-    let Command { key, op, based_on, .. } = &mut *command;
-    let mut deleted = Vec::new();
-    op.each_step(key, &mut |key, step| {
+    let sessions = sessions_of(host, context, command, |key, at_arrival| {
+        [context.delay.and_then(|_| at_arrival()), delayed_read(key)]
+    });
+    for basis in sessions {
+        if !command.based_on.contains(&basis) {
+            command.based_on.push(basis);
+        }
+    }
+    if !command.based_on.is_empty() && host.written().now() < BASED_ON_SINCE {
+        name_in_earlier_format(host, context, command);
+    }
+}
+
+/// The sessions that `choose` returns for the keys that a connection's command saves. It can ask for the one that was live on arrival.
+pub(super) fn sessions_of<I: IntoIterator<Item = Option<Basis>>>(
+    host: &Host,
+    context: &Context,
+    command: &Command,
+    mut choose: impl FnMut(&Key, &dyn Fn() -> Option<Basis>) -> I,
+) -> Vec<Basis> {
+    let (mut sessions, mut deleted) = (Vec::new(), Vec::new());
+    let Some(caller) = &context.caller else { return sessions };
+    command.op.each_step(&command.key, &mut |key, step| {
         let saved = match step {
             Op::Run { keys, .. } => &keys[..],
             step if step.writes_session() => std::slice::from_ref(key),
             step => return deleted.extend(step.deletes().then_some(key)),
         };
         for key in saved {
-            let waited =
-                context.delay.filter(|_| !caller.has_deleted(key)).and_then(|_| known_session(host, context, key));
+            let at_arrival = || (!caller.has_deleted(key)).then(|| known_session(host, context, key)).flatten();
+            let chosen = choose(key, &at_arrival).into_iter().flatten().filter(|_| is_session(host, key));
             // Some clients save by deleting and writing again, so each of their saves replaces the session.
-            let waited =
-                waited.map(|basis| if deleted.contains(&key) { Basis { deadline: 0, ..basis } } else { basis });
-            for basis in waited.into_iter().chain(delayed_read(key)).filter(|_| is_session(host, key)) {
-                if !based_on.contains(&basis) {
-                    based_on.push(basis);
-                }
-            }
+            sessions.extend(chosen.map(|it| if deleted.contains(&key) { Basis { deadline: 0, ..it } } else { it }));
         }
     });
-    if !command.based_on.is_empty() && host.written().now() < BASED_ON_SINCE {
-        name_in_earlier_format(host, context, command);
-    }
+    sessions
 }
 
 /// Notes what writes have read that an outage has delayed, such as `GETEX` or a transaction with a `GET`. Their outcomes name no
@@ -183,7 +194,7 @@ pub(super) fn note_reading_writes(host: &Host, context: &Context, commands: &[Co
 }
 
 /// Whether a key's namespace counts it among its sessions.
-pub(super) fn is_session(host: &Host, key: &Key) -> bool {
+fn is_session(host: &Host, key: &Key) -> bool {
     host.region().namespaces.get(&key.namespace()).is_none_or(|namespace| namespace.policy.is_session(key.id()))
 }
 

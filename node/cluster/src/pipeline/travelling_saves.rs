@@ -5,14 +5,10 @@
 
 use super::{
     context::Context,
-    late_saves::{BASED_ON_SINCE, is_session, replica},
+    late_saves::{BASED_ON_SINCE, replica, sessions_of},
 };
 use crate::{backend::Unavailable, host::Host};
-use sojourn_core::{
-    Command, Key, Op, Outcome, Refusal, RegionId,
-    control::Phase,
-    late_saves::{Basis, Known},
-};
+use sojourn_core::{Command, Key, Op, Outcome, Refusal, RegionId, control::Phase, late_saves::Basis};
 use std::collections::BTreeMap;
 
 /// The saves of one call as their client has sent them, by position.
@@ -63,28 +59,15 @@ impl TravellingSaves {
 
 /// The live sessions that a connection's command saves, and whose primary is another region.
 fn remote_sessions(host: &Host, context: &Context, command: &Command) -> Vec<Basis> {
-    let mut sessions = Vec::new();
     // The shard would answer a repeated request id with its refusal.
-    let may_repeat =
-        command.based_on.is_empty() && command.request.origin == 0 && !matches!(command.op, Op::Run { .. });
-    let Some(caller) = context.caller.as_ref().filter(|_| may_repeat) else { return sessions };
-    let mut deletes = false;
-    command.op.each_step(&command.key, &mut |key, step| {
-        deletes |= step.deletes();
-        if step.writes_session()
-            && let Some(replica) = replica(host, key)
-            && replica.audit(|state| state.home_elsewhere(key)).is_some_and(|home| follows_closely(host, home))
-            && is_session(host, key)
-            && !caller.has_deleted(key)
-            && let Known::Session(session) = replica.known_at(context.sent_after, key)
-            // Only a live session has a deadline.
-            && session.deadline > 0
-        {
-            // Some clients save by deleting and writing again, so each of their saves replaces the session.
-            sessions.push(if deletes { Basis { deadline: 0, ..session } } else { session });
-        }
-    });
-    sessions
+    if !command.based_on.is_empty() || command.request.origin != 0 || matches!(command.op, Op::Run { .. }) {
+        return Vec::new();
+    }
+    sessions_of(host, context, command, |key, at_arrival| {
+        let home = replica(host, key).and_then(|replica| replica.audit(|state| state.home_elsewhere(key)));
+        // Only a live session has a deadline.
+        [home.filter(|home| follows_closely(host, *home)).and_then(|_| at_arrival()).filter(|it| it.deadline > 0)]
+    })
 }
 
 /// Whether neither region is failed over. Otherwise the replica may be seconds behind, and caches would often be refused.
