@@ -11,6 +11,7 @@ pub mod pages;
 pub mod pauses;
 pub mod programs;
 pub(crate) mod shard_set;
+pub(crate) mod striped;
 pub mod subscribers;
 pub mod turn;
 pub mod user_sessions;

@@ -7,10 +7,7 @@ mod rate_limit;
 
 use super::{Connection, End, GIVES_UP_AFTER, LEFT_BYTES_MAX, READ_BYTES, READ_BYTES_MIN, backlog::Backlog};
 use crate::{batch::Batch, call, priority, requests::Run, session::ReplyMode};
-use sojourn_cluster::backend::{
-    admit::scheduler::{CHECK_EVERY, KeptCredit},
-    caller::Delay,
-};
+use sojourn_cluster::backend::{admit::scheduler::CHECK_EVERY, caller::Delay};
 use sojourn_core::{
     NamespaceId,
     admission::{Demand, Priority, READ_DEADLINE, TURN_COST_MAX, cost},
@@ -41,7 +38,6 @@ const REFUSALS_AT_ONCE: u32 = 64;
 pub struct Turns {
     /// What is left of the present turn.
     left: u32,
-    credit: KeptCredit,
     /// The bytes of all earlier requests.
     pub offset: u64,
     mean_request_bytes: usize,
@@ -101,7 +97,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
         let arrived = self.turns.arrival();
         if self.turns.left == 0 {
             let cost = self.turn_cost(bytes, own_cost, TURN_COST_MAX);
-            if self.server.backend.admission().scheduler.try_admit_with(&mut self.turns.credit, namespace, cost) {
+            if self.server.backend.admission().scheduler.try_admit(namespace, cost) {
                 self.begin_turn(cost, self.requests(bytes));
             }
         }

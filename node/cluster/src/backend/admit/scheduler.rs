@@ -1,5 +1,6 @@
 //! Runs the [admission policy](sojourn_core::admission) on the node's runtime.
 
+use crate::backend::striped::Striped;
 use futures::FutureExt;
 use parking_lot::Mutex;
 use sojourn_core::{
@@ -34,12 +35,10 @@ const BULK_STEP_WAIT_MAX: Duration = Duration::from_secs(1);
 /// Admits the work of a node's clients, whatever their protocol.
 pub struct Scheduler {
     state: Mutex<State>,
+    /// Each thread's handles to the credits in `state`.
+    credits: Striped<Mutex<BTreeMap<NamespaceId, Arc<Credit>>>>,
     origin: Instant,
 }
-
-/// See [`Scheduler::try_admit_with`].
-#[derive(Default)]
-pub struct KeptCredit(Option<(NamespaceId, Arc<Credit>)>);
 
 struct State {
     rounds: Rounds<oneshot::Sender<()>>,
@@ -52,21 +51,19 @@ impl Default for Scheduler {
     fn default() -> Self {
         let threads = Handle::try_current().map_or(1, |runtime| runtime.metrics().num_workers());
         let (rounds, (refused, bulk_steps)) = (Rounds::new(threads as u32), Default::default());
-        Self { state: Mutex::new(State { rounds, is_dispatching: false, refused, bulk_steps }), origin: Instant::now() }
+        let state = Mutex::new(State { rounds, is_dispatching: false, refused, bulk_steps });
+        Self { state, credits: Striped::default(), origin: Instant::now() }
     }
 }
 
 impl Scheduler {
-    /// See [`Credit::try_take`].
+    /// See [`Credit::try_take`]. This takes the node's lock only when the credit is used up, or was replaced.
     pub fn try_admit(&self, namespace: NamespaceId, cost: u32) -> bool {
-        self.state.lock().rounds.credit(namespace).try_take(cost)
-    }
-
-    /// The same for a connection, which takes the node's lock only when the credit that it has `kept` is used up.
-    pub fn try_admit_with(&self, kept: &mut KeptCredit, namespace: NamespaceId, cost: u32) -> bool {
-        let take = |(of, credit): &(NamespaceId, Arc<Credit>)| *of == namespace && credit.try_take(cost);
-        kept.0.as_ref().is_some_and(take)
-            || take(kept.0.insert((namespace, self.state.lock().rounds.credit(namespace).clone())))
+        let mut credits = self.credits.of_thread().lock();
+        credits.get(&namespace).is_some_and(|credit| credit.try_take(cost)) || {
+            let credit = self.state.lock().rounds.credit(namespace).clone();
+            credits.entry(namespace).insert_entry(credit).get().try_take(cost)
+        }
     }
 
     /// Joins the queue.
@@ -250,14 +247,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_connection_is_admitted_while_another_thread_holds_the_lock() {
-        let (scheduler, mut kept) = (Scheduler::default(), KeptCredit::default());
-        assert!(scheduler.try_admit_with(&mut kept, NamespaceId(1), 1));
-        std::thread::scope(|scope| {
-            let (_held, (sender, admitted)) = (scheduler.state.lock(), std::sync::mpsc::channel());
-            let scheduler = &scheduler;
-            scope.spawn(move || sender.send(scheduler.try_admit_with(&mut kept, NamespaceId(1), 1)));
-            assert_eq!(admitted.recv_timeout(Duration::from_secs(20)), Ok(true));
+    fn a_request_is_admitted_while_the_lock_is_held() {
+        let (scheduler, (sender, admitted)) = (Scheduler::default(), std::sync::mpsc::channel());
+        std::thread::spawn(move || {
+            scheduler.try_admit(NamespaceId(1), 1);
+            let _held = scheduler.state.lock();
+            sender.send(scheduler.try_admit(NamespaceId(1), 1))
         });
+        assert_eq!(admitted.recv_timeout(Duration::from_secs(20)), Ok(true));
     }
 }

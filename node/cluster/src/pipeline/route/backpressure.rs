@@ -8,6 +8,7 @@
 use crate::backend::{
     Few, REQUEST_TIMEOUT, Unavailable,
     admit::scheduler::{Occupancy, Scheduler},
+    striped::Striped,
 };
 use parking_lot::Mutex;
 use sojourn_consensus::{
@@ -45,7 +46,7 @@ const SLICE: Duration = Duration::from_millis(100);
 #[derive(Default)]
 pub struct Backpressure {
     pub scheduler: Arc<Scheduler>,
-    shards: Mutex<BTreeMap<ShardId, Arc<ShardBackpressure>>>,
+    shards: Striped<Mutex<BTreeMap<ShardId, Arc<ShardBackpressure>>>>,
 }
 
 impl Backpressure {
@@ -72,7 +73,7 @@ impl Backpressure {
 
     /// The requests in flight in one shard.
     pub fn of(&self, shard: ShardId) -> Arc<ShardBackpressure> {
-        self.shards.lock().entry(shard).or_default().clone()
+        self.shards.of_shard(shard).lock().entry(shard).or_default().clone()
     }
 }
 

@@ -1,6 +1,9 @@
 //! Gives request ids to writes that came without one, so that a retry after a change of leader is applied once.
 
-use crate::{backend::Few, rpc::messages::requests::OpenRequests};
+use crate::{
+    backend::{Few, striped::Striped},
+    rpc::messages::requests::OpenRequests,
+};
 use parking_lot::Mutex;
 use sojourn_core::{Command, Op, Request, ShardId};
 use std::{
@@ -20,7 +23,7 @@ pub struct RequestIds {
     origin: u64,
     /// The origins of this node's earlier processes.
     former: Mutex<Vec<u64>>,
-    shards: Mutex<BTreeMap<Sequence, UnderWay>>,
+    shards: Striped<Mutex<BTreeMap<Sequence, UnderWay>>>,
 }
 
 #[derive(Default)]
@@ -30,9 +33,9 @@ struct UnderWay {
 }
 
 impl RequestIds {
-    /// A node draws `origin` at random when it starts. 0 stands for no request id, so 1 is used instead.
+    /// A node draws `origin` at random when it starts. No origin that follows from it is 0, which stands for no request id.
     pub fn new(origin: u64) -> Self {
-        Self { origin: origin.max(1), former: Mutex::default(), shards: Mutex::new(BTreeMap::new()) }
+        Self { origin: origin.clamp(1, u64::MAX - (1 << 33)), former: Mutex::default(), shards: Striped::default() }
     }
 
     /// Takes the origins of earlier processes, whose requests nobody repeats. Returns that of this process.
@@ -54,11 +57,11 @@ impl RequestIds {
         commands: impl IntoIterator<Item = &'c mut Command>,
         shard_of: impl Fn(&Command) -> ShardId,
     ) -> Ticket {
-        let mut shards = self.shards.lock();
         let mut sequences = Few::new();
         for command in commands.into_iter().filter(|command| command.request.origin == 0 && is_remembered(&command.op))
         {
             let (shard, spans_keys) = (shard_of(command), command.op.may_span_keys());
+            let mut shards = self.shards.of_shard(shard).lock();
             let (origin, under_way) =
                 (self.origin_of((shard, spans_keys)), shards.entry((shard, spans_keys)).or_default());
             under_way.last += 1;
@@ -73,10 +76,14 @@ impl RequestIds {
 
     /// Closes one id before its ticket is dropped.
     pub fn close(&self, request: Request) {
-        if let Some((_, under_way)) =
-            self.shards.lock().iter_mut().find(|(shard, _)| self.origin_of(**shard) == request.origin)
-        {
-            under_way.open.remove(&request.sequence);
+        if let Some(of) = sequence_of(request.origin, self.origin) {
+            self.close_in(of, request.sequence);
+        }
+    }
+
+    fn close_in(&self, of @ (shard, _): Sequence, sequence: u64) {
+        if let Some(under_way) = self.shards.of_shard(shard).lock().get_mut(&of) {
+            under_way.open.remove(&sequence);
         }
     }
 
@@ -88,26 +95,32 @@ impl RequestIds {
 
     /// The open requests of those `origins` that are this node's.
     pub fn open(&self, origins: &[u64]) -> Vec<OpenRequests> {
-        let shards = self.shards.lock();
-        let own = shards.iter().map(|(shard, under_way)| (self.origin_of(*shard), under_way));
-        let asked = own.filter(|(origin, _)| origins.contains(origin));
-        let current = asked.map(|(origin, UnderWay { last, open })| OpenRequests {
-            origin,
-            open: open.iter().copied().chain([last + 1]).take(LISTED_MAX).collect(),
-        });
-        // The inverse of `origin_of`. There are no more shards than slots.
-        let is_former =
-            |origin: &&u64| self.former.lock().iter().any(|base| origin.wrapping_sub(*base) & !(1 << 32) < 1 << 16);
-        current
-            .chain(origins.iter().filter(is_former).map(|origin| OpenRequests::from_settled((*origin, u64::MAX))))
-            .collect()
+        let current = |origin: u64| {
+            let of = sequence_of(origin, self.origin)?;
+            let shards = self.shards.of_shard(of.0).lock();
+            let UnderWay { last, open } = shards.get(&of)?;
+            Some(OpenRequests { origin, open: open.iter().copied().chain([last + 1]).take(LISTED_MAX).collect() })
+        };
+        let former = |origin: u64| {
+            let is_former = self.former.lock().iter().any(|base| sequence_of(origin, *base).is_some());
+            is_former.then(|| OpenRequests::from_settled((origin, u64::MAX)))
+        };
+        origins.iter().filter_map(|origin| current(*origin).or_else(|| former(*origin))).collect()
     }
 
     /// Each shard has an origin of its own. Sequence numbers are counted per shard here, but another region may hold
     /// all of these sessions in one shard.
     fn origin_of(&self, (shard, spans_keys): Sequence) -> u64 {
-        self.origin.wrapping_add(u64::from(shard.0) | u64::from(spans_keys) << 32).max(1)
+        self.origin.wrapping_add(u64::from(shard.0) | u64::from(spans_keys) << 32)
     }
+}
+
+/// The inverse of [`RequestIds::origin_of`], for the process that has drawn `base`.
+fn sequence_of(origin: u64, base: u64) -> Option<Sequence> {
+    let offset = origin.wrapping_sub(base);
+    // There are no more shards than slots.
+    let shard = u16::try_from(offset & !(1 << 32)).ok()?;
+    Some((ShardId(shard.into()), offset >> 32 == 1))
 }
 
 /// Whether a shard has to remember its answer to an operation. It need not for a release: a retry finds the session
@@ -124,12 +137,7 @@ pub struct Ticket {
 
 impl Drop for Ticket {
     fn drop(&mut self) {
-        let mut shards = self.requests.shards.lock();
-        for (of, sequence) in &self.sequences {
-            if let Some(under_way) = shards.get_mut(of) {
-                under_way.open.remove(sequence);
-            }
-        }
+        self.sequences.iter().for_each(|(of, sequence)| self.requests.close_in(*of, *sequence));
     }
 }
 
@@ -156,6 +164,17 @@ mod tests {
         drop(open);
         assert_eq!(requests.settled(&[9]), [(9, 3)]);
         assert_eq!(requests.settled(&[8]), [], "of no shard that it has written to");
+    }
+
+    #[test]
+    fn a_write_is_named_while_another_shard_holds_its_lock() {
+        let requests = Arc::new(RequestIds::new(7));
+        std::thread::scope(|scope| {
+            let (_held, (sender, named)) = (requests.shards.of_shard(ShardId(0)).lock(), std::sync::mpsc::channel());
+            let requests = &requests;
+            scope.spawn(move || sender.send(requests.name(ShardId(1), &mut [command(Op::Touch)]).sequences.len()));
+            assert_eq!(named.recv_timeout(std::time::Duration::from_secs(20)), Ok(1));
+        });
     }
 
     #[test]

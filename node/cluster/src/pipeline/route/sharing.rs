@@ -4,6 +4,7 @@
 //! batch never waits and is never repeated. A request that it has not served is handed back, and goes on alone.
 
 use super::leader_wait::LeaderWait;
+use crate::backend::striped::Striped;
 use parking_lot::Mutex;
 use sojourn_consensus::trace::{self, Wait};
 use sojourn_storage::env::spawn;
@@ -18,16 +19,17 @@ use std::{
     task::{Poll, Waker},
 };
 
-/// Further threads share lanes.
-const WORKERS_MAX: usize = 32;
-
 const BATCH_MAX: usize = 128;
 
 /// With fewer requests in flight a batch would mostly have one, which only costs a task.
 const BUSY_MIN: usize = 2;
 
+/// So many more requests join although fewer are in flight. Clients that are answered together ask again together, and the first of
+/// them would otherwise go alone.
+const BUSY_FOR: usize = 4;
+
 /// Requests `Q` with responses `A`. Those of one lane `L` may share a batch.
-pub(super) struct Lanes<L, Q, A>(Vec<Worker<L, Q, A>>);
+pub(super) struct Lanes<L, Q, A>(Striped<Worker<L, Q, A>>);
 
 /// What became of a request.
 pub(super) enum Shared<Q, A> {
@@ -38,10 +40,10 @@ pub(super) enum Shared<Q, A> {
     Lost,
 }
 
-/// Aligned so that no two share a cache line.
-#[repr(align(128))]
 struct Worker<L, Q, A> {
     in_flight: AtomicUsize,
+    /// What is left of [`BUSY_FOR`].
+    busy_for: AtomicUsize,
     next: Mutex<BTreeMap<L, Arc<Batch<Q, A>>>>,
 }
 
@@ -63,32 +65,35 @@ enum Seat<Q, A> {
 /// Counts a request as in flight.
 pub(super) struct InFlight<'a, L, Q, A> {
     worker: &'a Worker<L, Q, A>,
-    others: usize,
+    is_busy: bool,
+}
+
+impl<L, Q, A> Default for Worker<L, Q, A> {
+    fn default() -> Self {
+        Self { in_flight: 0.into(), busy_for: 0.into(), next: Mutex::default() }
+    }
 }
 
 impl<L, Q, A> Default for Lanes<L, Q, A> {
     fn default() -> Self {
-        Self((0..WORKERS_MAX).map(|_| Worker { in_flight: 0.into(), next: Mutex::default() }).collect())
+        Self(Striped::default())
     }
 }
 
 impl<L, Q, A> Lanes<L, Q, A> {
     pub fn enter(&self) -> InFlight<'_, L, Q, A> {
-        let worker = &self.0[thread_number() % WORKERS_MAX];
-        InFlight { worker, others: worker.in_flight.fetch_add(1, Relaxed) }
+        let worker = self.0.of_thread();
+        let has_others = worker.in_flight.fetch_add(1, Relaxed) >= BUSY_MIN;
+        let left = worker.busy_for.load(Relaxed);
+        worker.busy_for.store(if has_others { BUSY_FOR } else { left.saturating_sub(1) }, Relaxed);
+        InFlight { worker, is_busy: has_others || left > 0 }
     }
-}
-
-fn thread_number() -> usize {
-    static THREADS: AtomicUsize = AtomicUsize::new(0);
-    thread_local!(static NUMBER: usize = THREADS.fetch_add(1, Relaxed));
-    NUMBER.with(|number| *number)
 }
 
 impl<L: Ord, Q: Send + 'static, A: Send + 'static> InFlight<'_, L, Q, A> {
     /// A traced request goes alone, so that its spans are its own.
     pub fn should_join(&self) -> bool {
-        self.others >= BUSY_MIN && trace::context().is_none()
+        self.is_busy && trace::context().is_none()
     }
 
     /// Adds a request to the next batch of its lane. If it is the first, `serve` is called for the work of that batch.
@@ -218,4 +223,17 @@ async fn let_ready_tasks_run() {
         Poll::Pending
     })
     .await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_burst_that_follows_another_shares_from_its_first_request() {
+        let lanes = Lanes::<(), (), ()>::default();
+        let burst = || [(); 4].map(|()| lanes.enter()).map(|request| request.should_join());
+        assert_eq!([burst(), burst()], [[false, false, true, true], [true; 4]]);
+        assert_eq!([(); BUSY_FOR + 1].map(|()| lanes.enter().should_join()).last(), Some(&false));
+    }
 }
