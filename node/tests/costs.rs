@@ -1,7 +1,10 @@
 //! Counts what requests cost the leader of their shard, on real nodes. This is a program of its own, because it replaces the allocator.
 
 use sojourn_cluster::backend::Backend;
-use sojourn_core::{Key, NamespaceId};
+use sojourn_core::{
+    Command, Condition, Expiry, Key, NamespaceId, Op, RegionId, State, command::ExpireCondition, control::EPOCH_ALONE,
+    policy::Policy,
+};
 use sojourn_test_kit::cluster::in_process::{NODES, Region};
 use std::{
     alloc::{GlobalAlloc, Layout, System},
@@ -126,4 +129,25 @@ async fn a_get_allocates_five_times_at_most_and_a_set_is_decoded_once() {
 #[tokio::test]
 async fn the_same_holds_with_three_regions() {
     check(&Region::start_world([("na", 1), ("eu", 1), ("apac", 1)]).await[0]).await;
+}
+
+/// They are the value, the record before and the record after, which the change feed keeps.
+#[test]
+fn a_replica_allocates_three_times_for_an_extension() {
+    let (key, expiry) = (Key::new(NamespaceId(0), b"a").expect("a key"), Expiry::After { ms: 3_600_000 });
+    let other = Key::new(NamespaceId(0), b"b").expect("a key");
+    let (mut state, mut effects) = (State::new(RegionId(0), EPOCH_ALONE), Vec::with_capacity(2 * ROUNDS));
+    let mut allocations = |round: usize, key: &Key, op| {
+        let (command, before) = (Command::new(key.clone(), Policy::default().rules(false), op), COUNTS.get().0);
+        state.apply(1_800_000_000_000 + round as u64, command, &mut effects);
+        COUNTS.get().0 - before
+    };
+    let set = || Op::Set { value: [b'v'; 150].into(), expiry, condition: Condition::Always, get: false, owner: None };
+    allocations(0, &key, set());
+    let extensions = (1..ROUNDS).map(|round| {
+        // The last record that was written stays unpacked.
+        allocations(round, &other, set());
+        allocations(round, &key, Op::SetExpiry { expiry, condition: ExpireCondition::Always })
+    });
+    assert_eq!(extensions.min(), Some(3));
 }

@@ -303,7 +303,7 @@ impl Machine for Sessions {
         let (outcomes, is_confined) = {
             let mut state = self.state.write();
             let residency = state.residency().version;
-            state.prefetch(commands.iter().map(|command| &command.key));
+            state.prefetch_for_writes(commands.iter().map(|command| &command.key));
             if !state.cold_for_commands(&commands).is_empty() {
                 return Err(Step::Entry(Entry { version, stamp, commands }));
             }

@@ -84,6 +84,12 @@ impl DirtyRecords {
 }
 
 impl State {
+    /// As [`State::prefetch`], and also loads the unsaved copies that writes of these keys replace.
+    pub fn prefetch_for_writes<'k>(&self, keys: impl Iterator<Item = &'k Key> + Clone) {
+        self.prefetch(keys.clone());
+        self.unsaved.changes.packed.prefetch(keys.map(Key::position));
+    }
+
     /// The approximate size of changes that the engine has not received yet, in bytes.
     pub fn unsaved_bytes(&self) -> u64 {
         self.unsaved.bytes

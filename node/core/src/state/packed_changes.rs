@@ -70,6 +70,12 @@ impl PackedChanges {
         }
     }
 
+    /// See [`State::prefetch_for_writes`](super::State::prefetch_for_writes).
+    pub fn prefetch(&self, positions: impl Iterator<Item = u64>) {
+        let places = Vec::from_iter(positions.filter_map(|position| self.copies.get(&position)).map(|copy| copy.place));
+        prefetch(places.into_iter().map(|place| self.blocks.record(place).0));
+    }
+
     pub fn contains(&self, position: u64) -> bool {
         self.copies.contains_key(&position)
     }
