@@ -45,7 +45,7 @@ pub fn follow(env: Env, file: PathBuf) -> Env {
     let clock = WrongClock { right: env.clock.clone(), ahead_ms: ahead_ms.clone() };
     tokio::spawn(async move {
         loop {
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep_until(sojourn_storage::env::end_of_pause(LOOK_EVERY)).await;
             ahead_ms.store(read(&file), Ordering::Relaxed);
         }
     });

@@ -54,10 +54,12 @@ impl Source {
 
     /// How long to wait before it is asked again.
     pub fn pause(self, watcher: &Watcher) -> Duration {
+        // Without a viewer, the picture serves only to find the first alert.
+        let factor = if watcher.is_viewed() || !watcher.alerts().is_empty() { 1 } else { 2 };
         let seconds = match self {
-            Self::Own => return Duration::from_secs(1),
-            Self::Nodes | Self::World => 2,
-            Self::Changes => 4,
+            Self::Own => return Duration::from_secs(factor),
+            Self::Nodes | Self::World => 2 * factor,
+            Self::Changes => 4 * factor,
         };
         let nodes = if watcher.is_viewed() { 0 } else { watcher.region.store.region().members.len() };
         Duration::from_secs(seconds).max(PER_NODE.saturating_mul(u32::try_from(nodes).unwrap_or(u32::MAX)))

@@ -311,7 +311,7 @@ async fn run(watcher: Weak<Watcher>, wake: Arc<Notify>, source: Source) {
         let pause: Duration = source.pause(&watching);
         drop(watching);
         tokio::select! {
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep_until(sojourn_storage::env::end_of_pause(pause)) => {}
             () = wake.notified() => {}
         }
     }

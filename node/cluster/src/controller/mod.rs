@@ -66,7 +66,7 @@ impl Schedule {
         }
     }
 
-    /// The same, and `pause` after the previous step, give or take 20 ms.
+    /// The same, and `pause` after the previous step, up to 20 ms later or 100 ms earlier.
     pub fn every(pause: Duration) -> Self {
         Self { pause: Some(pause), ..Self::when_woken() }
     }

@@ -19,6 +19,7 @@ use sojourn_core::{
     control::{ControlState, FailoverMode, Grant},
     lease::{RECONNECT_WAIT_MS, renewal_ms},
 };
+use sojourn_storage::env::next_beat;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
@@ -87,7 +88,7 @@ impl Controller for LeaseRenewal {
                     StepError::from("no majority of the control group's voters grants leases").retry_within(every)
                 );
             }
-            return Ok(Next::Within(every));
+            return Ok(Next::Within(next_beat(every) - Instant::now()));
         }
         super::isolation::update_waiver(&self.store.host, &known, false);
         // The time before the first heartbeat is no outage.

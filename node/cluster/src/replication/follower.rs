@@ -45,8 +45,8 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval_at, timeout, timeout_at},
 };
 
-/// How often a follower sends a tick, which asks the source how far it is.
-const TICK_EVERY: Duration = Duration::from_millis(250);
+/// How often a follower sends a tick, which asks the source how far it is: on every second beat of its node.
+pub(super) const TICK_EVERY: Duration = Duration::from_millis(240);
 
 /// After this time without a batch or other bulk data, the follower looks for the source's leader again.
 const SILENCE_MAX: Duration = Duration::from_secs(3);

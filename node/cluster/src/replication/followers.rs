@@ -7,7 +7,7 @@
 //! when the tick arrived. When the echo comes, this shard has all of that, so the age of its replicas is known by
 //! this node's own clock.
 
-use super::follower::Follower;
+use super::follower::{Follower, TICK_EVERY};
 use crate::{
     controller::{Controller, Next, Schedule, StepResult},
     host::Host,
@@ -24,7 +24,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use sojourn_consensus::peers::Rpc;
 use sojourn_core::{NodeId, RegionId, ShardId, Slot, SlotTable, State, change_stream::Source, region::RegionState};
-use sojourn_storage::env::spawn;
+use sojourn_storage::env::{next_beat, spawn};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, OnceLock, atomic::AtomicU64},
@@ -58,9 +58,9 @@ pub(crate) enum Event {
 }
 
 impl Followers {
-    /// When the first stream began.
+    /// When the first stream began, or the beat before that.
     pub fn started(&self) -> Instant {
-        *self.started.get_or_init(Instant::now)
+        *self.started.get_or_init(|| next_beat(TICK_EVERY) - TICK_EVERY)
     }
 
     pub fn serve_remote(self: &Arc<Self>, handlers: &mut Handlers) {

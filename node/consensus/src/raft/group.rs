@@ -3,6 +3,7 @@
 use super::{
     calls::{self, Core},
     checkpointer::{Checkpointer, NO_ROOM_PAUSE},
+    heartbeats,
     log_reversion::LogReversions,
     log_store::{LogStore, durable},
     log_times::LogTimes,
@@ -43,7 +44,10 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
 };
-use tokio::sync::{Mutex, RwLock, watch::Ref};
+use tokio::{
+    sync::{Mutex, RwLock, watch::Ref},
+    time::Instant,
+};
 
 type Metrics = WatchReceiverOf<Types, RaftMetrics<Types>>;
 type ServerMetrics = WatchReceiverOf<Types, RaftServerMetrics<Types>>;
@@ -60,6 +64,8 @@ pub struct RunningGroup<M: Machine> {
     /// Voters that did not answer in time when they were last asked. They are asked after the others.
     pub(super) late: parking_lot::Mutex<BTreeSet<NodeId>>,
     pub(super) vote_history: VoteHistory,
+    /// When the last append arrived that this replica has accepted.
+    pub(super) last_append: parking_lot::Mutex<Option<Instant>>,
     pub(super) reversions: Arc<LogReversions>,
     incoming: Mutex<SnapshotReceiver>,
     /// See [`Group::append_gate`].
@@ -104,6 +110,7 @@ impl<M: Machine> RunningGroup<M> {
             rpc,
             late: Default::default(),
             vote_history,
+            last_append: Default::default(),
             reversions,
             confirms_by_position: env.planted_bugs.has(Bug::ReadsConfirmedByPosition),
             incoming: Mutex::new(SnapshotReceiver::new(env, log.pacer(), snapshots)),
@@ -117,6 +124,7 @@ impl<M: Machine> RunningGroup<M> {
         });
         running.reversions.group.get_or_init(|| Arc::<Self>::downgrade(&running));
         drop(spawn(run_keeper(Arc::downgrade(&running))));
+        drop(spawn(heartbeats::run(Arc::downgrade(&running), running.options.heartbeat)));
         if !has_all {
             drop(spawn(catch_up(Arc::downgrade(&running), past.last, running.raft.metrics())));
         }
@@ -439,6 +447,10 @@ impl<M: Machine> Group for RunningGroup<M> {
 
     fn vote_history(&self) -> &VoteHistory {
         &self.vote_history
+    }
+
+    fn note_accepted(&self, arrived: Instant) {
+        *self.last_append.lock() = Some(arrived);
     }
 
     fn vote_refusal(&self, request: &VoteRequest<Types>) -> Option<VoteResponse<Types>> {

@@ -10,6 +10,7 @@ mod calls;
 mod checkpointer;
 mod group;
 mod group_status;
+mod heartbeats;
 mod leader_replacement;
 mod leader_transfer;
 mod log_reversion;

@@ -119,6 +119,8 @@ impl GroupOptions {
             // `LogReversions` allows it for a rebuild.
             allow_log_reversion: Some(false),
             enable_elect: may_lead,
+            // `heartbeats` sends them.
+            enable_heartbeat: false,
             backoff: "50ms".to_owned(),
             ..Config::default()
         };

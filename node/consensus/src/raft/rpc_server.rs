@@ -28,7 +28,10 @@ use std::{
     io,
     sync::{Arc, Weak},
 };
-use tokio::sync::{OwnedRwLockReadGuard, RwLock, RwLockWriteGuard, mpsc};
+use tokio::{
+    sync::{OwnedRwLockReadGuard, RwLock, RwLockWriteGuard, mpsc},
+    time::Instant,
+};
 
 /// The Raft groups of this node, as reachable from other nodes.
 #[derive(Default)]
@@ -49,6 +52,8 @@ pub trait Group: Send + Sync + 'static {
     fn votes_for(&self, leader: &LeaderId) -> bool;
     /// Which leaders this replica has confirmed, and when.
     fn vote_history(&self) -> &VoteHistory;
+    /// Notes when an append has arrived that restarted the election timeout.
+    fn note_accepted(&self, arrived: Instant);
     /// The answer to a candidate that lacks entries which this node had before its replica was removed; `None` if it
     /// lacks none.
     fn vote_refusal(&self, request: &VoteRequest<Types>) -> Option<VoteResponse<Types>>;
@@ -169,17 +174,18 @@ async fn run_appends(group: Arc<dyn Group>, mut arrivals: mpsc::UnboundedReceive
         let (feed, fed) = mpsc::unbounded_channel();
         let fed = futures::stream::unfold(fed, |mut fed| async move { Some((fed.recv().await?, fed)) });
         let mut results = group.raft().stream_append(fed.boxed()).boxed();
-        let mut replies: VecDeque<(Reply, OwnedRwLockReadGuard<()>)> = VecDeque::new();
+        let mut replies: VecDeque<(Reply, Instant, OwnedRwLockReadGuard<()>)> = VecDeque::new();
         loop {
             tokio::select! {
                 biased;
                 result = results.next(), if !replies.is_empty() => {
-                    let Some((reply, _answered)) = replies.pop_front() else { break };
+                    let Some((reply, arrived, _answered)) = replies.pop_front() else { break };
                     match result {
                         Some(Ok(result)) => {
                             let rejected = result.is_err();
                             reply.respond(encode(&result));
                             if rejected { break }
+                            group.note_accepted(arrived);
                         }
                         Some(Err(_)) | None => {
                             reply.refuse("the group stopped");
@@ -193,13 +199,13 @@ async fn run_appends(group: Arc<dyn Group>, mut arrivals: mpsc::UnboundedReceive
                         reply.refuse("a snapshot is being installed");
                         continue;
                     };
-                    replies.push_back((reply, unanswered));
+                    replies.push_back((reply, Instant::now(), unanswered));
                     // The receiver is part of `results`, which still exists.
                     let _closed = feed.send(request);
                 }
             }
         }
-        for (reply, _) in replies {
+        for (reply, ..) in replies {
             reply.refuse("an earlier append was rejected");
         }
     }

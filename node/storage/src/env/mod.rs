@@ -22,7 +22,7 @@ pub use machine::{copies_on_write, machine_memory_bytes, memory_bytes, raise_ope
 pub use real::{RealClock, RealDisk, RealEnv};
 pub use sojourn_core::PlantedBugs;
 pub use tasks::{EntryId, Life, Observer, before_abort, halt, simulate, simulated_u64, spawn};
-pub use timer_grid::{end_of_pause, on_timer_grid};
+pub use timer_grid::{end_of_pause, next_beat, on_timer_grid};
 pub use watch::{SenderGone, WatchReceiver, WatchSender};
 pub use watched_files::{WatchedFiles, read_watched_files};
 

@@ -25,13 +25,13 @@ use path::Path;
 use peer::Peer;
 use sojourn_core::NodeId;
 use sojourn_proto::wire::WrittenFormat;
-use sojourn_storage::env::Env;
+use sojourn_storage::env::{Env, end_of_pause};
 use std::{
     collections::BTreeMap,
     sync::{Arc, OnceLock, Weak, atomic::Ordering::Relaxed},
     time::Duration,
 };
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 /// The first format with [`Message::Packet`]. A node that writes it has no connections to earlier releases.
 const PACKETS_SINCE: u8 = 14;
@@ -56,7 +56,7 @@ impl Scope {
 
     /// One coarse timer serves all links, so that a frame costs none.
     fn tick(self) -> Duration {
-        Duration::from_millis(if self == Self::Local { 100 } else { 50 })
+        Duration::from_millis(if self == Self::Local { 90 } else { 50 })
     }
 }
 
@@ -126,7 +126,7 @@ impl Links {
     async fn run_timer(links: Weak<Self>, every: Duration) {
         loop {
             let began = Instant::now();
-            sleep(every).await;
+            sleep_until(end_of_pause(every)).await;
             // After a pause of this process, acknowledgements are waiting to be read.
             if began.elapsed() > 2 * every {
                 sleep(every / 5).await;
