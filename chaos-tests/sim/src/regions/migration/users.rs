@@ -148,9 +148,11 @@ pub async fn read_all(regions: &Regions, mut rng: StdRng) {
 /// Whether the reply was no error; `None` if the connection is of no more use.
 async fn ask(regions: &Regions, (region, redis): (usize, &mut Redis), key: &Key, request: Request) -> Option<bool> {
     let id = String::from_utf8_lossy(key.id());
-    let invoked = regions.history.moment(format_args!("migrated {id} {key:?} {request:?} in region {region}"));
+    // The name goes into the hash of the trace, which must stay the same for a seed.
+    let name = if request == Request::Extend { "Expire".to_owned() } else { format!("{request:?}") };
+    let invoked = regions.history.moment(format_args!("migrated {id} {key:?} {name} in region {region}"));
     let reply = send(redis, key, request).await;
-    let ended = regions.history.moment(format_args!("migrated {id} {request:?} in region {region} told {reply:?}"));
+    let ended = regions.history.moment(format_args!("migrated {id} {name} in region {region} told {reply:?}"));
     let (is_write, value) = match (&reply, request) {
         // It shows that there is a session, but not its value.
         (Some(Reply::Int(1)), Request::Extend) => return Some(true),
