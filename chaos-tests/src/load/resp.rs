@@ -106,10 +106,13 @@ impl RespConnection {
             Confirm::Received => encode(&[b"WAIT", b"1", CONFIRM_MS], &mut self.out),
             Confirm::Synced => encode(&[b"WAITAOF", b"1", b"1", CONFIRM_MS], &mut self.out),
         }
-        let refused = self.exchange(count, is_expected).await?;
-        // `WAITAOF` answers an array of two: synced here, and by how many replicas.
-        let parts = if self.confirm == Confirm::Synced { 3 } else { 1 };
-        Ok(refused + self.answers(parts, |reply| matches!(reply, Glance::Array(2) | Glance::Number(1..))).await?)
+        let mut refused = self.exchange(count, is_expected).await?;
+        if self.confirm == Confirm::Synced {
+            // `WAITAOF` answers an array of two: synced here, and by how many replicas.
+            ensure!(self.answers(1, |reply| reply == Glance::Array(2)).await? == 0, "WAITAOF was refused");
+            refused += self.answers(1, |reply| reply == Glance::Number(1)).await?;
+        }
+        Ok(refused + self.answers(1, |reply| matches!(reply, Glance::Number(1..))).await?)
     }
 
     /// Sends what is encoded, and waits for so many replies. Returns how many are refusals for now.
