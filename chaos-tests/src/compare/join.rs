@@ -94,8 +94,11 @@ impl Join {
         let joined = add_node(region, &load);
         // What became of the load says more than what became of the waiting for it.
         let (done, used, Range { start: added, end: spread }) = (load.end()?, used?, joined?);
-        let grown =
-            |(before, node): (&Usage, &Node)| node.usage().resident_bytes_peak.saturating_sub(before.resident_bytes);
+        let mut grown_bytes_max = 0;
+        for (before, node) in used.iter().zip(region.nodes()) {
+            let peak = node.child()?.usage()?.resident_bytes_peak;
+            grown_bytes_max = grown_bytes_max.max(peak.saturating_sub(before.resident_bytes));
+        }
         Ok(Self {
             sessions,
             value_bytes: VALUE_BYTES,
@@ -104,7 +107,7 @@ impl Join {
             joining: Delays::of(&done, added, spread)?,
             seconds: (spread - added).as_secs_f64(),
             stored_bytes: region.nodes()[position].stored_bytes()?,
-            grown_bytes_max: used.iter().zip(region.nodes()).map(grown).max().unwrap_or_default(),
+            grown_bytes_max,
         })
     }
 }
