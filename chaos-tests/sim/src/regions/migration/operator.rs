@@ -1,10 +1,7 @@
 //! Somebody who starts the migration, and takes it forward and back through any node, whatever else happens.
 
 use super::{NAME, NAMESPACE, url, users};
-use crate::{
-    regions::{Regions, settling},
-    world::World,
-};
+use crate::regions::{Regions, settling};
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use sojourn_core::{migration::Phase, policy::Policy};
 use sojourn_migrate::{MigrationError, MigrationStatus, Migrations, Start};
@@ -46,10 +43,10 @@ pub async fn begin(regions: &Arc<Regions>) {
         let (store, start) =
             (|| [("url".to_owned(), url(index))].into(), Start { phase: Phase::Relayed, adds: index > 0 });
         let status = |all: Migrations| async move { all.status(NAME).await };
-        while !ask(regions, &mut rng, PATIENCE, status).await.is_ok_and(|status| status.stores.len().max(1) > index) {
+        while !ask(regions, None, &mut rng, PATIENCE, status).await.is_ok_and(|status| status.stores.len().max(1) > index) {
             let settings = store();
             let begin = |all: Migrations| async move { all.begin(NAME, settings, start, false).await };
-            let _started = ask_in(&regions.all[region], &mut rng, PATIENCE, begin).await;
+            let _started = ask(regions, Some(region), &mut rng, PATIENCE, begin).await;
             sleep(LOOK_EVERY).await;
         }
     }
@@ -104,7 +101,7 @@ pub async fn complete(regions: &Regions, mut rng: StdRng) {
 /// # Errors
 /// The migration was not there yet, with its state.
 async fn step_to(regions: &Regions, rng: &mut StdRng, goal: Phase, patience: Duration) -> Result<(), String> {
-    let status = ask(regions, rng, patience, |all| async move { all.status(NAME).await }).await?;
+    let status = ask(regions, None, rng, patience, |all| async move { all.status(NAME).await }).await?;
     let (phase, state) = (status.current_phase, format!("{status:?}"));
     // Phase 5 would wait for a day without fallback reads. Phase 4 can do without its comparison.
     let force = phase == 4 || phase == 3 && status.is_copied && rng.random_ratio(1, 4);
@@ -122,11 +119,11 @@ async fn step_to(regions: &Regions, rng: &mut StdRng, goal: Phase, patience: Dur
             if force && phase == 3 {
                 regions.migration.forced_at.lock().push(regions.history.ledger.now());
             }
-            ("advance", ask(regions, rng, patience, advance).await)
+            ("advance", ask(regions, None, rng, patience, advance).await)
         }
         Some(_) | None => {
             let to = Phase::of(phase.min(goal.number()));
-            ("rollback", ask(regions, rng, patience, |all| async move { all.roll_back(NAME, to).await }).await)
+            ("rollback", ask(regions, None, rng, patience, |all| async move { all.roll_back(NAME, to).await }).await)
         }
     };
     let told = done.as_ref().map(|status| (status.current_phase, status.returns_to));
@@ -138,9 +135,10 @@ async fn step_to(regions: &Regions, rng: &mut StdRng, goal: Phase, patience: Dur
     Err(format!("{state}; {what}: {told:?}"))
 }
 
-/// Asks some node of some region.
+/// Asks some node of this region, or of any.
 async fn ask<F>(
     regions: &Regions,
+    region: Option<usize>,
     rng: &mut StdRng,
     patience: Duration,
     command: impl FnOnce(Migrations) -> F,
@@ -148,19 +146,8 @@ async fn ask<F>(
 where
     F: Future<Output = Result<MigrationStatus, MigrationError>> + Send + 'static,
 {
-    ask_in(regions.all.choose(rng).ok_or("there is no region")?, rng, patience, command).await
-}
-
-async fn ask_in<F>(
-    region: &Arc<World>,
-    rng: &mut StdRng,
-    patience: Duration,
-    command: impl FnOnce(Migrations) -> F,
-) -> Result<MigrationStatus, String>
-where
-    F: Future<Output = Result<MigrationStatus, MigrationError>> + Send + 'static,
-{
-    let running = region.any(rng).ok_or("the node is down")?;
+    let world = region.map_or_else(|| regions.all.choose(rng), |region| regions.all.get(region));
+    let running = world.ok_or("there is no region")?.any(rng).ok_or("the node is down")?;
     let asked = running.life.spawn(command(running.migrations.clone().ok_or("the node is starting")?));
     drop(running);
     let answer = timeout(patience, asked).await.map_err(|error| error.to_string())?;
