@@ -1,7 +1,7 @@
 //! A leader hears nothing of the others for longer than an election takes, and then first what they had answered before. It must not
 //! take that for the answer to what it has asked since.
 
-use super::{Player, named};
+use super::Player;
 use crate::asking::set;
 use rand::{Rng, seq::IndexedRandom};
 use sojourn_core::{Expiry, Key, NodeId};
@@ -14,13 +14,7 @@ const ELECTED_WITHIN: Duration = Duration::from_millis(1_400);
 /// How long a read takes at most on an ordinary day.
 const READ_WITHIN: Duration = Duration::from_millis(30);
 
-/// The sessions that are written and read.
-pub fn keys() -> Vec<Key> {
-    named("asked late", 6)
-}
-
-pub async fn play(mut player: Player) {
-    let keys = keys();
+pub async fn play(mut player: Player, keys: Vec<Key>) {
     let mut number = 0;
     while player.pause(300).await {
         let Some(key) = keys.choose(&mut player.rng).cloned() else { return };

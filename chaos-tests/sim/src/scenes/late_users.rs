@@ -1,7 +1,7 @@
 //! Users are told a deadline by a leader that keeps it in memory. The leader is lost, somebody changes a field of their sessions, and
 //! they come back just before the deadline.
 
-use super::{Player, TRIES, named};
+use super::{Player, TRIES};
 use crate::{
     asking::{create, nameless},
     faults,
@@ -17,13 +17,9 @@ const BEFORE_MS: Stamp = 1_600;
 /// For how long a new leader takes what is written for older than it may be, in ms.
 const LEADS_AFTER_MS: u64 = 1_500;
 
-/// The sessions, each of which is used once.
-pub fn keys() -> Vec<Key> {
-    named("late user", 12)
-}
-
-pub async fn play(mut player: Player) {
-    for key in keys() {
+/// Uses each session once.
+pub async fn play(mut player: Player, keys: Vec<Key>) {
+    for key in keys {
         if !player.pause(200).await {
             return;
         }

@@ -35,30 +35,34 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// Plays a scene until the faults are over.
 pub async fn play(scene: Scene, world: Arc<World>, cells: Vec<Cell>) {
     let rng = StdRng::seed_from_u64(!world.plan.seed);
-    let player = Player { world, rng, client: FIRST_CLIENT, sequence: 0 };
+    let (player, keys) = (Player { world, rng, client: FIRST_CLIENT, sequence: 0 }, keys(scene));
     match scene {
-        Scene::Rush => rush::play(player).await,
+        Scene::Rush => rush::play(player, keys).await,
         Scene::WrongClock => wrong_clock::play(player).await,
         Scene::TwoComeBack => wrong_clock::play_return(player).await,
         Scene::Suspend => suspend::play(player, &cells).await,
-        Scene::LateUsers => late_users::play(player).await,
+        Scene::LateUsers => late_users::play(player, keys).await,
         Scene::UsedIds => used_ids::play(player).await,
         Scene::RefusedRenames => refused_renames::play(player).await,
         Scene::LargeAnswers => large_answers::play(player).await,
-        Scene::LateAnswers => late_answers::play(player).await,
+        Scene::LateAnswers => late_answers::play(player, keys).await,
         _of_worlds => {}
     }
 }
 
 /// The sessions of a scene, which no other client asks for.
-pub fn cells(scene: Scene) -> Vec<Cell> {
-    let keys = match scene {
-        Scene::Rush => rush::keys(),
-        Scene::LateUsers => late_users::keys(),
-        Scene::LateAnswers => late_answers::keys(),
+fn keys(scene: Scene) -> Vec<Key> {
+    match scene {
+        Scene::Rush => named("rushed", 4),
+        Scene::LateUsers => named("late user", 12),
+        Scene::LateAnswers => named("asked late", 6),
         _others => Vec::new(),
-    };
-    let rules = Policy::default().rules(false);
+    }
+}
+
+/// The same for the oracles.
+pub fn cells(scene: Scene) -> Vec<Cell> {
+    let (keys, rules) = (keys(scene), Policy::default().rules(false));
     if keys.is_empty() { Vec::new() } else { vec![Cell { nature: Nature::Mixed, keys, rules }] }
 }
 

@@ -1,6 +1,6 @@
 //! For moments, many write at once, and each write is an entry of its own: a shard logs far more than a thousand of them a second.
 
-use super::{Player, named};
+use super::Player;
 use crate::{
     asking::{nameless, set},
     world::RUSH_ENTRIES,
@@ -9,13 +9,7 @@ use futures::future::join_all;
 use rand::seq::IndexedRandom;
 use sojourn_core::{Expiry, Key};
 
-/// The sessions that are written.
-pub fn keys() -> Vec<Key> {
-    named("rushed", 4)
-}
-
-pub async fn play(mut player: Player) {
-    let keys = keys();
+pub async fn play(mut player: Player, keys: Vec<Key>) {
     while player.pause(1_500).await {
         let Some(key) = keys.choose(&mut player.rng).cloned() else { return };
         let Some(leader) = player.leader_of(&key) else { continue };

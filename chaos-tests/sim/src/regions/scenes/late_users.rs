@@ -1,7 +1,7 @@
 //! Users are told a deadline that their region keeps in memory. The region is lost, others act for it, and the users come back there
 //! just before the deadline.
 
-use super::{CHANGED_HANDS_WITHIN, Player};
+use super::{CHANGED_HANDS_WITHIN, COPIED_WITHIN, Player};
 use crate::{
     asking::{create, set},
     regions::reference::Rank,
@@ -12,9 +12,6 @@ use std::time::Duration;
 
 /// How long before the deadline users come back, in ms: clocks of regions are apart.
 const BEFORE_MS: Stamp = 2_000;
-
-/// How long it takes at most until all regions have what one has written.
-const COPIED_WITHIN: Duration = Duration::from_millis(700);
 
 pub async fn play(mut player: Player) {
     while player.pause(300).await {

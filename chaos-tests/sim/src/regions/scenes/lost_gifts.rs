@@ -1,16 +1,13 @@
 //! A region is cut off. It writes to sessions of its own and gives some of them to another region; then it is lost, before anybody has
 //! heard of either. Others write to some of them meanwhile, and move some on.
 
-use super::{CHANGED_HANDS_WITHIN, Player};
+use super::{CHANGED_HANDS_WITHIN, COPIED_WITHIN, Player};
 use crate::asking::set;
 use sojourn_core::{Expiry, Key, Outcome};
 use std::time::Duration;
 
 /// For each session whether it is given away, and whether others write to it after the loss.
 const SESSIONS: [(bool, bool); 4] = [(true, true), (true, false), (false, true), (false, false)];
-
-/// How long it takes at most until all regions have what one has written.
-const COPIED_WITHIN: Duration = Duration::from_millis(700);
 
 /// How long it takes at most until a region that is cut off has given a session away: it asks the others first who may still need
 /// answers.

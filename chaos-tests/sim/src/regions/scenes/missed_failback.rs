@@ -1,7 +1,7 @@
 //! A region is down while a successor writes a session of another region and gives it back. When it returns, it reaches the home
 //! region and not the successor, so that no stream tells it of that write.
 
-use super::{CHANGED_HANDS_WITHIN, PATIENCE, Player, faults};
+use super::{CHANGED_HANDS_WITHIN, COPIED_WITHIN, PATIENCE, Player, faults};
 use crate::{asking::set, clock::until};
 use sojourn_cluster::backend::Backend;
 use sojourn_core::{
@@ -15,7 +15,7 @@ pub async fn play(mut player: Player) {
     let home = player.regions.others(away)[0];
     let Some(key) = player.key("written by a successor") else { return };
     player.write(&[home], &key, &set(b"before", Expiry::Never), PATIENCE).await;
-    tokio::time::sleep(Duration::from_millis(700)).await;
+    tokio::time::sleep(COPIED_WITHIN).await;
     player.lose(away);
     let successor = tokio::time::timeout(CHANGED_HANDS_WITHIN, replace(&mut player, home)).await.ok().flatten();
     let Some(successor) = successor else { return player.start(away) };

@@ -34,6 +34,9 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// How long it may take until others write for a region that is lost, or until it writes again.
 const CHANGED_HANDS_WITHIN: Duration = Duration::from_secs(40);
 
+/// How long it takes at most until all regions have what one has written.
+const COPIED_WITHIN: Duration = Duration::from_millis(700);
+
 /// Whether the usual faults would keep the scene from being played.
 pub fn is_alone(scene: Scene) -> bool {
     !matches!(scene, Scene::RevocationsAmidCuts | Scene::WeeksAway)

@@ -1,6 +1,6 @@
 //! One of two regions is lost, and a person has the other one act for it.
 
-use super::Player;
+use super::{COPIED_WITHIN, Player};
 use crate::asking::set;
 use sojourn_cluster::backend::Backend;
 use sojourn_core::{Expiry, RegionId};
@@ -18,7 +18,7 @@ pub async fn play(mut player: Player) {
         if player.write(&[home], &key, &op, ACTS_WITHIN).await.is_none() {
             continue;
         }
-        tokio::time::sleep(Duration::from_millis(700)).await;
+        tokio::time::sleep(COPIED_WITHIN).await;
         player.lose(home);
         let until = player.regions.history.ledger.now() + ACTS_WITHIN;
         let mut acts = false;
