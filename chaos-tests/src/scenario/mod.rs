@@ -154,7 +154,7 @@ fn play(scenario: Scenario, stage: &mut Stage, report: &mut Report) -> anyhow::R
             let ended = Instant::now();
             stage.wait_for_saves(users.saves_per_step).with_context(|| format!("after {name}"))?;
             figures.extend(users::latencies(&stage.users, began..ended));
-            let counts = Workload::take_all_counts(&stage.users);
+            let counts = stage.users.iter().map(Workload::take_counts).fold(Counts::default(), Counts::plus);
             all = all.plus(counts);
             figures.extend(checks.judge(counts));
         }

@@ -6,7 +6,7 @@ use sojourn_test_kit::{
     client::{admin::ASK_TIMEOUT, resp::Client},
     cluster::{Cluster, Node},
     history::Operation::{Delete, Read, Save, Touch, Update},
-    workload::{Counts, Failure, Options, Step, User, Workload, visit},
+    workload::{Counts, Failure, Options, Step, User, VISITS_A_SESSION, Workload, visit},
 };
 use std::{
     net::SocketAddr,
@@ -64,7 +64,7 @@ pub enum Checks {
 impl Users {
     /// Users who [`Behaviour::Visit`], and have a whole session after each step.
     pub fn visitors(per_region: usize, options: Options) -> Self {
-        Self { per_region, behaviour: Behaviour::Visit, options, saves_per_step: 40 }
+        Self { per_region, behaviour: Behaviour::Visit, options, saves_per_step: VISITS_A_SESSION }
     }
 
     pub(super) fn start(&self, cluster: &Cluster) -> anyhow::Result<Vec<Workload>> {

@@ -34,7 +34,7 @@ use user::Progress;
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A user logs out after so many visits, and logs in again.
-const VISITS_A_SESSION: u64 = 40;
+pub const VISITS_A_SESSION: u64 = 40;
 
 /// How many of its ended sessions a user reads again after a logout.
 const RECHECKED: usize = 5;
@@ -109,11 +109,6 @@ impl Workload {
         Ok(workload)
     }
 
-    /// Waits until every user was answered some more times.
-    pub fn go_on(&self) -> anyhow::Result<()> {
-        Self::all_save(&[self], VISITS_A_SESSION)
-    }
-
     /// Waits until every user of these groups has saved so many more times.
     pub fn all_save(all: &[&Self], saves: u64) -> anyhow::Result<()> {
         let told = || all.iter().flat_map(|workload| &workload.progress).map(|user| user.lock().saves);
@@ -139,11 +134,6 @@ impl Workload {
     /// What was seen since the last call.
     pub fn take_counts(&self) -> Counts {
         self.progress.iter().map(|user| mem::take(&mut user.lock().counts)).fold(Counts::default(), Counts::plus)
-    }
-
-    /// The same of several groups of users together.
-    pub fn take_all_counts(all: &[Self]) -> Counts {
-        all.iter().map(Self::take_counts).fold(Counts::default(), Counts::plus)
     }
 
     /// Each visit since the last call: when it began, and how long it took until it was written, with all tries.

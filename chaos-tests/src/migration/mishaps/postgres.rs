@@ -4,7 +4,7 @@ use super::Stage;
 use anyhow::ensure;
 use sojourn_test_kit::{
     client::resp::Reply,
-    workload::{LogoutWay, Workload},
+    workload::{LogoutWay, VISITS_A_SESSION, Workload},
 };
 
 pub fn forgets_and_refuses(stage: &mut Stage<'_>) -> anyhow::Result<()> {
@@ -61,7 +61,7 @@ pub fn pooled(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     stage.says(&format!("migrate start default --url {url}"), "phase 1 of 5")?;
     let visitors = Workload::start(0..8, stage.region.nodes(), &[LogoutWay::Del])?;
     for (from, to) in [(1, 4), (4, 1)] {
-        visitors.go_on()?;
+        Workload::all_save(&[&visitors], VISITS_A_SESSION)?;
         stage.go(from, to)?;
     }
     let counts = visitors.stop(|session| stage.store.session(session.trim_start_matches("sess:")))?;
