@@ -43,7 +43,10 @@ pub async fn begin(regions: &Arc<Regions>) {
         let (store, start) =
             (|| [("url".to_owned(), url(index))].into(), Start { phase: Phase::Relayed, adds: index > 0 });
         let status = |all: Migrations| async move { all.status(NAME).await };
-        while !ask(regions, None, &mut rng, PATIENCE, status).await.is_ok_and(|status| status.stores.len().max(1) > index) {
+        while !ask(regions, None, &mut rng, PATIENCE, status)
+            .await
+            .is_ok_and(|status| status.stores.len().max(1) > index)
+        {
             let settings = store();
             let begin = |all: Migrations| async move { all.begin(NAME, settings, start, false).await };
             let _started = ask(regions, Some(region), &mut rng, PATIENCE, begin).await;
