@@ -48,7 +48,7 @@ use history::History;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use sojourn_cluster::{control::ControlOptions, replication::StreamBounds};
 use sojourn_consensus::peers::{RemoteRoster, simulated::SimulatedNetwork};
-use sojourn_core::{NodeId, RegionId, change_feed::FeedBounds, control::FailoverMode};
+use sojourn_core::{NodeId, change_feed::FeedBounds, control::FailoverMode};
 use sojourn_storage::env::tasks;
 use std::{
     collections::BTreeMap,
