@@ -358,10 +358,11 @@ pub(crate) fn options_of(identity: &NodeIdentity, founders: Vec<Member>, shards:
             heartbeat: Duration::from_millis(200),
             election_min: Duration::from_millis(600),
             election_max: Duration::from_millis(1_200),
-            log_room_bytes_min: 64 << 10,
+            log_room_bytes_min: 16 << 10,
             ..GroupOptions::default()
         },
-        proposer: ProposerOptions { log_room_bytes_min: 128 << 10, ..ProposerOptions::default() },
+        // At the end of a segment, only one more is ready. A large session has to fit into that.
+        proposer: ProposerOptions { log_room_bytes_min: 32 << 10, ..ProposerOptions::default() },
     }
 }
 
