@@ -131,9 +131,9 @@ async fn the_same_holds_with_three_regions() {
     check(&Region::start_world([("na", 1), ("eu", 1), ("apac", 1)]).await[0]).await;
 }
 
-/// They are the value, the record before and the record after, which the change feed keeps.
+/// They are the record before and the record after, which the change feed keeps, each with its value.
 #[test]
-fn a_replica_allocates_three_times_for_an_extension() {
+fn a_replica_allocates_four_times_for_an_extension() {
     let (key, expiry) = (Key::new(NamespaceId(0), b"a").expect("a key"), Expiry::After { ms: 3_600_000 });
     let other = Key::new(NamespaceId(0), b"b").expect("a key");
     let (mut state, mut effects) = (State::new(RegionId(0), EPOCH_ALONE), Vec::with_capacity(2 * ROUNDS));
@@ -149,5 +149,5 @@ fn a_replica_allocates_three_times_for_an_extension() {
         allocations(round, &other, set());
         allocations(round, &key, Op::SetExpiry { expiry, condition: ExpireCondition::Always })
     });
-    assert_eq!(extensions.min(), Some(3));
+    assert_eq!(extensions.min(), Some(4));
 }
