@@ -324,12 +324,17 @@ fn a_full_disk_does_not_deny_a_write_whose_reply_was_lost() {
         let [home, visited, _] = regions(run);
         Connection::new(run, home).send(Operation::Login, Home::In(home), "SET counter 0").await;
         run.until(run.scenario.fault_at).await;
+        // It has no vote in the control group, whose status would show a fault that the scenario does not have.
+        let (leader, id) = (Node { region: home, machine: 2 }, NodeId(3));
+        let moved = up(run, leader).transfer_leader(GroupName::Shard(ShardId(0)), id).await;
+        moved.expect("it is up").expect("a new leader");
+        sleep(seconds(1)).await;
         let key = crate::asking::key("counter").expect("a key");
         let command = crate::asking::nameless(&key, Op::Increment { by: 1 });
         let traveller = up(run, Node { region: visited, machine: 0 });
         let written = traveller.spawn(|node| async move { node.pipeline().write(vec![command]).await });
 
-        let leader = Node { region: home, machine: leader(run, Node { region: home, machine: 0 }).0 as usize - 1 };
+        assert_eq!(self::leader(run, leader), id);
         silence(run, leader);
         sleep(2 * run.scenario.delay).await;
         let log = up(run, leader).node.storage.log().clone();
