@@ -4,12 +4,7 @@
 
 use parking_lot::Mutex;
 use sojourn_core::{Key, Token, late_saves::Basis, request_routing::retry::Sharing};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    mem::take,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, mem::take, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
 /// For how long a connection counts as shared, and for how long its requests fail at once after one was given up.
@@ -45,10 +40,16 @@ struct State {
     has_disconnected: bool,
     last_write: Option<(Key, Token)>,
     /// The keys that it has deleted, while requests may follow that were sent before the replies.
-    deleted: BTreeSet<Key>,
-    delete_answered: Instant,
+    deleted: BTreeMap<Key, Deletes>,
     /// The sessions that delayed reads have found, each with the number of saves that may follow. The older half is dropped when full.
     delayed_reads: [BTreeMap<Key, (Basis, u32)>; 2],
+}
+
+/// Those of one key.
+struct Deletes {
+    in_flight: u32,
+    /// When the last one was answered. The node has known of it since.
+    answered: Instant,
 }
 
 impl State {
@@ -74,8 +75,7 @@ impl Default for Caller {
             is_overdue: false,
             has_disconnected: false,
             last_write: None,
-            deleted: BTreeSet::new(),
-            delete_answered: now,
+            deleted: BTreeMap::new(),
             delayed_reads: Default::default(),
         })))
     }
@@ -97,9 +97,8 @@ impl Caller {
     /// Notes that no request without a reply was sent before `time`. It `is_alone` if no earlier one is in flight.
     pub fn note_sent_after(&self, time: Instant, is_alone: bool) {
         let mut state = self.0.lock();
-        // The node knew of the connection's deletes by then.
-        if is_alone && state.delete_answered <= time {
-            state.deleted.clear();
+        if is_alone {
+            state.deleted.retain(|_, deletes| deletes.answered > time);
         }
         state.sent_after = time;
     }
@@ -112,10 +111,8 @@ impl Caller {
     /// Notes that the client reads these keys, so that its next saves are based on what it finds now.
     pub fn note_reads<'a>(&self, keys: impl Iterator<Item = &'a Key>) {
         let mut state = self.0.lock();
-        let is_delayed = state.delay() == Some(Delay::Outage);
-        for key in keys {
-            state.deleted.remove(key);
-            if !is_delayed {
+        if state.delay() != Some(Delay::Outage) {
+            for key in keys {
                 state.take_read(key);
             }
         }
@@ -223,15 +220,18 @@ impl Caller {
             state.deleted.clear();
         }
         state.take_read(key);
-        state.deleted.insert(key.clone());
+        state.deleted.entry(key.clone()).or_insert(Deletes { in_flight: 0, answered: Instant::now() }).in_flight += 1;
     }
 
-    pub(crate) fn note_delete_answered(&self) {
-        self.0.lock().delete_answered = Instant::now();
+    pub(crate) fn note_delete_answered(&self, key: &Key) {
+        if let Some(deletes) = self.0.lock().deleted.get_mut(key) {
+            *deletes = Deletes { in_flight: deletes.in_flight.saturating_sub(1), answered: Instant::now() };
+        }
     }
 
-    pub(crate) fn has_deleted(&self, key: &Key) -> bool {
-        self.0.lock().deleted.contains(key)
+    /// Whether a request that was `sent_after` this time follows a delete of `key` which the node may not have known of by then.
+    pub(crate) fn has_deleted(&self, key: &Key, sent_after: Instant) -> bool {
+        self.0.lock().deleted.get(key).is_some_and(|deletes| deletes.in_flight > 0 || deletes.answered > sent_after)
     }
 
     /// A reply can overtake the replication of its write.
@@ -276,5 +276,18 @@ mod tests {
         caller.note_delayed_read(&key, basis);
         caller.note_reads([&key].into_iter());
         assert_eq!(caller.delayed_read(&key), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_delete_counts_for_the_requests_that_were_sent_before_its_reply() {
+        let (caller, key) = (Caller::default(), Key::new(NamespaceId(0), b"cache").expect("a key"));
+        let sent = Instant::now();
+        (0..2).for_each(|_| caller.note_deleted(&key));
+        for is_in_flight in [true, false] {
+            sleep(Duration::from_millis(1)).await;
+            caller.note_delete_answered(&key);
+            caller.note_reads([&key].into_iter());
+            assert_eq!([sent, Instant::now()].map(|time| caller.has_deleted(&key, time)), [true, is_in_flight]);
+        }
     }
 }

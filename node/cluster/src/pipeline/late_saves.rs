@@ -2,10 +2,7 @@
 
 use super::context::Context;
 use crate::{
-    backend::{
-        Unavailable,
-        caller::{Caller, Delay},
-    },
+    backend::{Unavailable, caller::Delay},
     host::Host,
 };
 use sojourn_consensus::shard::Sessions;
@@ -29,7 +26,7 @@ pub(super) struct Awaited {
     sessions: Vec<(usize, Key, Basis)>,
     /// Saves that follow a delayed read.
     saves: Vec<(usize, Key)>,
-    has_delete: bool,
+    deleted: Vec<Key>,
 }
 
 impl Awaited {
@@ -47,7 +44,10 @@ impl Awaited {
                 awaited.saves.extend(read.map(|_| (position, key.clone())));
                 read
             });
-            awaited.has_delete |= note_deletes(&caller, command, now);
+            for key in deleted_keys(command, now) {
+                caller.note_deleted(key);
+                awaited.deleted.push(key.clone());
+            }
             if command.op.logs_out(now) {
                 awaited.watch(host, position, &command.key);
             }
@@ -75,9 +75,8 @@ impl Awaited {
         let is_applied =
             |outcome: &Result<Outcome, _>| outcome.as_ref().is_ok_and(|it| !matches!(it, Outcome::Refused(_)));
         self.note_deleted(host, |position| outcomes.get(position).is_some_and(is_applied));
-        if let Some(caller) = context.caller.as_ref().filter(|_| self.has_delete) {
-            caller.note_delete_answered();
-        }
+        let Some(caller) = &context.caller else { return };
+        self.deleted.iter().for_each(|key| caller.note_delete_answered(key));
         // A script runs again if its keys have changed or moved, and a client may repeat a save that has failed.
         let is_decided = |position: usize| {
             let is_final =
@@ -85,7 +84,7 @@ impl Awaited {
             outcomes.get(position).is_some_and(|outcome| outcome.as_ref().is_ok_and(is_final))
         };
         for (_, key) in self.saves.iter().filter(|(position, _)| is_decided(*position)) {
-            context.caller.iter().for_each(|caller| caller.note_saved(key));
+            caller.note_saved(key);
         }
     }
 
@@ -157,7 +156,8 @@ pub(super) fn sessions_of<I: IntoIterator<Item = Option<Basis>>>(
             step => return deleted.extend(step.deletes().then_some(key)),
         };
         for key in saved {
-            let at_arrival = || (!caller.has_deleted(key)).then(|| known_session(host, context, key)).flatten();
+            let at_arrival =
+                || (!caller.has_deleted(key, context.sent_after)).then(|| known_session(host, context, key)).flatten();
             let chosen = choose(key, &at_arrival).into_iter().flatten().filter(|_| is_session(host, key));
             // Some clients save by deleting and writing again, so each of their saves replaces the session.
             sessions.extend(chosen.map(|it| if deleted.contains(&key) { Basis { deadline: 0, ..it } } else { it }));
@@ -174,7 +174,7 @@ pub(super) fn note_reading_writes(host: &Host, context: &Context, commands: &[Co
         let has_found = !matches!(outcome, Outcome::Nothing | Outcome::Count(0) | Outcome::Record(None));
         if matches!(step, Op::GetExpire { .. } | Op::Read { .. } | Op::SetExpiry { .. })
             && !matches!(outcome, Outcome::Refused(_))
-            && !caller.has_deleted(key)
+            && !caller.has_deleted(key, context.sent_after)
         {
             let found = has_found.then(|| known_session(host, context, key)).flatten();
             caller.note_delayed_read(key, found.map(|basis| Basis { deadline: 0, ..basis }));
@@ -232,8 +232,8 @@ fn name_in_earlier_format(host: &Host, context: &Context, command: &mut Command)
     }
 }
 
-/// Notes the keys that a command leaves deleted, and returns whether there are any.
-fn note_deletes(caller: &Caller, command: &Command, now: Stamp) -> bool {
+/// The keys that a command leaves deleted.
+fn deleted_keys(command: &Command, now: Stamp) -> Vec<&Key> {
     let mut deleted = Vec::new();
     command.op.each_step(&command.key, &mut |key, op| {
         if op.deletes() || op.logs_out(now) || matches!(op, Op::Rename { .. }) {
@@ -242,8 +242,7 @@ fn note_deletes(caller: &Caller, command: &Command, now: Stamp) -> bool {
             deleted.retain(|other| *other != key);
         }
     });
-    deleted.iter().for_each(|key| caller.note_deleted(key));
-    !deleted.is_empty()
+    deleted
 }
 
 pub(super) fn replica(host: &Host, key: &Key) -> Option<Arc<Sessions>> {

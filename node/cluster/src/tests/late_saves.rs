@@ -79,3 +79,18 @@ async fn a_waiting_save_means_the_session_that_a_prompt_read_has_shown() {
     assert_eq!(read.map(stored), Ok(1));
     assert_eq!(save_after_waiting().await, Ok(Outcome::Done));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_save_follows_its_own_delete_whatever_reads_are_pipelined_with_them() {
+    let world = World::founded(75, 1).await;
+    let caller = Caller::default();
+    let pipeline = world.node(1).pipeline().for_caller(caller.clone()).expect("a pipeline");
+    assert_eq!(pipeline.write_one(set(7, 1)).await, Ok(Outcome::Done));
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    caller.note_sent_after(tokio::time::Instant::now(), true);
+    tokio::time::sleep(Duration::from_millis(1)).await;
+    caller.note_waiting(Delay::Queue);
+    assert_eq!(pipeline.write_one(Command { op: Op::Destroy, ..set(7, 0) }).await, Ok(Outcome::Count(1)));
+    caller.note_reads([&key(7)].into_iter());
+    assert_eq!(pipeline.write_one(set(7, 2)).await, Ok(Outcome::Done));
+}
