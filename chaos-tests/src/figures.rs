@@ -26,7 +26,7 @@ pub fn tell(line: &str) {
 /// A table in Markdown that has figures from this column on.
 pub fn table(head: &[&str], first_figure: usize) -> Table {
     let mut table = Table::new();
-    table.load_preset(ASCII_MARKDOWN).set_header(head);
+    table.load_style(ASCII_MARKDOWN).set_header(head);
     table.column_iter_mut().skip(first_figure).for_each(|column| column.set_cell_alignment(CellAlignment::Right));
     table
 }

@@ -8,18 +8,11 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// fifth of its CPU time.
 const FREED_MEMORY_KEPT_MS: std::ffi::c_long = 10_000;
 
-/// The value of `mi_option_purge_delay` in `mimalloc.h`, for which the bindings have no constant.
-const PURGE_DELAY: libmimalloc_sys::mi_option_t = 15;
-
 fn main() -> std::process::ExitCode {
     // The allocator uses small parts of many blocks of 2 MiB, and asks the kernel to back all of its memory with huge pages: each
     // would take such a block whole. A kernel without this setting has no huge pages to refuse.
     let _unknown = rustix::thread::disable_transparent_huge_pages(true);
-    // SAFETY: sets an option of the allocator before any other thread exists.
-    #[allow(unsafe_code)]
-    unsafe {
-        libmimalloc_sys::mi_option_set(PURGE_DELAY, FREED_MEMORY_KEPT_MS);
-    }
+    mimalloc::option_set(mimalloc::sys::mi_option_purge_delay, FREED_MEMORY_KEPT_MS);
     match sojourn_node::cli::run() {
         Ok(()) => std::process::ExitCode::SUCCESS,
         Err(error) => {

@@ -104,10 +104,8 @@ impl Controller for MemoryCheck {
 }
 
 /// The allocator would keep it for a while, during which it counts as used.
-#[allow(unsafe_code)]
 fn return_freed_memory() {
-    // SAFETY: it has no preconditions, and any thread may call it.
-    unsafe { libmimalloc_sys::mi_collect(true) }
+    mimalloc::collect(true);
 }
 
 /// Verifies the node's files.

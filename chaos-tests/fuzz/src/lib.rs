@@ -62,7 +62,7 @@ pub struct Failure {
 
 /// Writes a message with its length.
 pub fn send(to: &mut impl Write, message: &impl Serialize) -> io::Result<()> {
-    let bytes = postcard::to_stdvec(message).map_err(io::Error::other)?;
+    let bytes = postcard::to_vec(message).map_err(io::Error::other)?;
     to.write_all(&[&bytes.len().to_le_bytes()[..], &bytes].concat())?;
     to.flush()
 }

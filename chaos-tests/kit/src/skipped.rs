@@ -1,6 +1,7 @@
 //! Tests that this machine cannot run. They count as passed, so they are also listed in a file, from which the last test program of a
 //! `cargo test` prints a total.
 
+use crate::cluster::profile_directory;
 use std::{
     collections::{BTreeMap, BTreeSet},
     env,
@@ -46,12 +47,12 @@ pub fn take_summary() -> io::Result<String> {
     Ok(summarize(&list))
 }
 
-/// The test programs of a run share their directory and their parent. Its start time tells it from an earlier process with its id.
+/// The test programs of a run share their profile and their parent. Its start time tells it from an earlier process with its id.
 fn list_path() -> io::Result<PathBuf> {
     let stat = fs::read_to_string(format!("/proc/{}/stat", parent_id())).unwrap_or_default();
     // Field 22 of proc_pid_stat(5), which is the 20th after the command's name.
     let started = stat.rsplit(')').next().and_then(|fields| fields.split_whitespace().nth(19)).unwrap_or_default();
-    Ok(env::current_exe()?.with_file_name(format!("skipped-{}-{started}.txt", parent_id())))
+    Ok(profile_directory(&env::current_exe()?).join(format!("skipped-{}-{started}.txt", parent_id())))
 }
 
 fn summarize(list: &str) -> String {

@@ -1,6 +1,6 @@
 //! What clients and scenes ask for, in a region that is alone and in a world.
 
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use sojourn_core::{Command, Condition, Expiry, Fields, Key, Kind, NamespaceId, Op, Owner, Projection, Query};
 
 /// The session with this id in the default namespace.

@@ -11,7 +11,7 @@ use super::{
     workload::{Cell, Nature, Rename, Step, Taste},
     world::{End, World},
 };
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sojourn_cluster::{
     backend::{Backend, Unavailable},
     pipeline::rename,
@@ -67,7 +67,7 @@ pub struct Client {
 impl Client {
     /// Client `number`, from 1.
     pub fn new(world: Arc<World>, number: u64, part: Part, cells: Vec<Cell>, rng: &mut StdRng) -> Self {
-        let home = Some(rng.random_range(0..world.machines.len())).filter(|_| part == Part::Both);
+        let home = (part == Part::Both).then_some(rng.random_range(0..world.machines.len()));
         let pause_ms_max = rng.random_range(5..150);
         let wanted = |cell: &Cell| part != Part::Traveller || cell.nature == Nature::Moving;
         let cells = cells.into_iter().filter(wanted).collect();

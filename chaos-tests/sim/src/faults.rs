@@ -7,7 +7,7 @@ use super::{
     seat::Seat,
     world::{End, World},
 };
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use sojourn_cluster::status::GroupName;
 use sojourn_consensus::peers::simulated::Weather;
 use sojourn_core::NodeId;

@@ -2,7 +2,7 @@
 //! whichever node leads, a copy page by page where the cursor is too old, both merged as the core merges.
 
 use super::world::{self, Running, World};
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 use sojourn_consensus::shard::Sessions;
 use sojourn_core::{
     Key, Record, RegionId, ShardId,

@@ -49,7 +49,7 @@ use clock::Suspended;
 use coverage::Coverage;
 use ledger::{Ledger, Violation};
 use oracles::Findings;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use seat::Seat;
 use sojourn_storage::env::tasks;
 use std::{cell::RefCell, fmt, sync::Arc, time::Duration};

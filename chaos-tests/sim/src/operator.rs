@@ -6,7 +6,7 @@ use super::{
     world::{Running, SHARDS, Standing, World},
     zones,
 };
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 use sojourn_cluster::{admin::AdminError, backend::Backend, status::GroupName};
 use sojourn_core::{NodeId, ShardId, Slot, region::RegionRefusal};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};

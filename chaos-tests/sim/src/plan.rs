@@ -5,7 +5,7 @@ use super::{
     bugs,
     scene::{self, Scene, Stage},
 };
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sojourn_core::{Bug, PlantedBugs, policy::Consistency};
 use std::{fmt, time::Duration};
 

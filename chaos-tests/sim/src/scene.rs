@@ -1,6 +1,6 @@
 //! Circumstances that everyday faults do not bring about. Each has a scene of its own, which is played beside those faults.
 
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 /// What happens beside the usual faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

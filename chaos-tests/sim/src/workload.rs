@@ -4,7 +4,7 @@ use super::{
     asking::{self, create},
     world,
 };
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 use sojourn_core::{
     Command, Condition, Expiry, Fields, Key, Op, Owner, Projection, Rules, SlotTable, Version,
     command::ExpireCondition, policy::Policy, touch,

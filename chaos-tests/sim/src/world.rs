@@ -11,7 +11,7 @@ use super::{
     zones,
 };
 use parking_lot::Mutex;
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 use sojourn_cluster::{
     admin::{
         AdminError,

@@ -4,7 +4,7 @@ use super::{
     faults::{self, Fault},
     world::World,
 };
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{sync::Arc, time::Duration};
 
 const ZONES: usize = 3;

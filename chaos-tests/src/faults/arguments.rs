@@ -9,7 +9,7 @@ use super::{
 };
 use anyhow::{Context, ensure};
 use clap::{Parser, value_parser};
-use rand::{Rng, seq::SliceRandom};
+use rand::{RngExt, seq::SliceRandom};
 use std::path::PathBuf;
 
 /// Injects faults into three regions while users visit, and counts the harm to them.
@@ -87,7 +87,7 @@ impl FaultsArgs {
         &self,
         round: usize,
         abilities: Abilities,
-        random: &mut impl Rng,
+        random: &mut impl RngExt,
     ) -> anyhow::Result<Vec<Drill>> {
         let mut drills: Vec<Drill> = if let Some(count) = self.random.map(usize::from) {
             let drawn = (1..=count).map(|number| Drill::draw(round * count + number, abilities, random));

@@ -8,7 +8,7 @@ use super::{
     rows::{Row, Target},
     topology::{Host, Place, REGIONS, Sizes, WITNESS},
 };
-use rand::Rng;
+use rand::RngExt;
 use std::time::Duration;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -34,7 +34,7 @@ pub struct Step {
 }
 
 impl Drill {
-    pub fn of(row: &Row, nodes: usize, random: &mut impl Rng) -> Self {
+    pub fn of(row: &Row, nodes: usize, random: &mut impl RngExt) -> Self {
         let (at, length) = (Place::draw(random, nodes), Duration::from_secs(row.seconds));
         Self {
             name: row.name.to_owned(),
@@ -49,7 +49,7 @@ impl Drill {
     }
 
     /// One fault, or two. The second begins during the first or during the recovery from it.
-    pub fn draw(number: usize, abilities: Abilities, random: &mut impl Rng) -> Self {
+    pub fn draw(number: usize, abilities: Abilities, random: &mut impl RngExt) -> Self {
         let mut steps = vec![draw_step(abilities, random)];
         if random.random() {
             let after = random.random_range(Duration::ZERO..steps[0].length + Duration::from_secs(4));
@@ -128,7 +128,7 @@ impl Drill {
     }
 }
 
-fn draw_step(abilities: Abilities, random: &mut impl Rng) -> Step {
+fn draw_step(abilities: Abilities, random: &mut impl RngExt) -> Step {
     use Links::{Inbound, LocalPair, LocalPeers, Node, OneWay, Pair, Region, Wan};
     loop {
         let links = pick(random, &[Wan, Region, Region, Inbound, Pair, OneWay, LocalPair, LocalPeers, Node]);
@@ -151,7 +151,7 @@ fn draw_step(abilities: Abilities, random: &mut impl Rng) -> Step {
     }
 }
 
-fn pick<T: Copy>(random: &mut impl Rng, choices: &[T]) -> T {
+fn pick<T: Copy>(random: &mut impl RngExt, choices: &[T]) -> T {
     choices[random.random_range(0..choices.len())]
 }
 

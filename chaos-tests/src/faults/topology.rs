@@ -1,6 +1,6 @@
 //! Names for the regions and nodes of a drill's cluster.
 
-use rand::Rng;
+use rand::RngExt;
 use serde::Serialize;
 use std::fmt;
 
@@ -61,7 +61,7 @@ pub struct Place {
 }
 
 impl Place {
-    pub fn draw(random: &mut impl Rng, nodes: usize) -> Self {
+    pub fn draw(random: &mut impl RngExt, nodes: usize) -> Self {
         let host = Host { region: random.random_range(0..REGIONS.len()), node: random.random_range(0..nodes) };
         Self { host, other: next_region(host.region, random.random_range(1..REGIONS.len())) }
     }

@@ -10,7 +10,7 @@ use super::{
 use anyhow::bail;
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sojourn_test_kit::client::outcome::Wording;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{

@@ -1,6 +1,6 @@
 //! Which session an operation is about.
 
-use rand::{Rng, rngs::SmallRng};
+use rand::{RngExt, rngs::SmallRng};
 use std::ops::Range;
 
 /// Bytes of a key: what connect-redis writes for an express-session, `sess:` and 32 characters.

@@ -4,7 +4,7 @@
 
 use super::{net::connect, target::Refused};
 use anyhow::{bail, ensure};
-use rand::Rng;
+use rand::RngExt;
 use std::{io::Write, net::SocketAddr, ops::Range, time::Duration};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

@@ -1,6 +1,6 @@
 //! What sessions hold: JSON around random text, so that it compresses about as well as real sessions do.
 
-use rand::{Rng, SeedableRng, distr::Alphanumeric, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, distr::Alphanumeric, rngs::SmallRng};
 
 /// Different values that are made ahead of time.
 const VARIANTS: usize = 64;

@@ -6,7 +6,7 @@ use crate::{
     scenario::Figure,
 };
 use anyhow::anyhow;
-use rand::Rng;
+use rand::RngExt;
 use std::{
     thread::{scope, sleep},
     time::{Duration, Instant},

@@ -6,7 +6,7 @@ use crate::{
     sites::configure,
 };
 use anyhow::anyhow;
-use rand::{Rng, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use sojourn_test_kit::{cluster::Cluster, workload::Options};
 use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},

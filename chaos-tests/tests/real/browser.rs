@@ -47,7 +47,7 @@ fn people_use_the_axum_example() -> anyhow::Result<()> {
 /// The example of the client crate. `cargo test --workspace` has built it; who tests this package alone may have an old one.
 fn example() -> anyhow::Result<PathBuf> {
     let own = env::current_exe()?;
-    let target = own.ancestors().nth(2).context("tests lie two folders down")?;
+    let target = sojourn_test_kit::cluster::profile_directory(&own);
     let (program, source) = (target.join("examples/axum"), workspace().join("client/examples/axum.rs"));
     let changed = |file: &Path| fs::metadata(file).and_then(|file| file.modified()).unwrap_or(SystemTime::UNIX_EPOCH);
     ensure!(changed(&program) >= changed(&source), "build the example first: cargo build --workspace --examples");

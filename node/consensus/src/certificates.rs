@@ -23,7 +23,7 @@ use rustls::{
         danger::{HandshakeSignatureValid, ServerCertVerifier},
         verify_server_name,
     },
-    crypto::ring,
+    crypto::{CryptoProvider, ring},
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject},
     server::{
         ParsedCertificate, WebPkiClientVerifier,
@@ -229,7 +229,7 @@ fn ends(
     roots: RootCertStore,
     now: UnixTime,
 ) -> Result<Ends, rustls::Error> {
-    let (provider, roots) = (Arc::new(ring::default_provider()), Arc::new(roots));
+    let (provider, roots) = (Arc::new(crypto_provider()), Arc::new(roots));
     let bad = |error: rustls::server::VerifierBuilderError| rustls::Error::General(error.to_string());
     let callers = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build().map_err(bad)?;
     let callers = Arc::new(NodeVerifier(callers));
@@ -288,5 +288,14 @@ fn strange(key: &'static str, file: &Path, what: &'static str) -> BadFiles {
 
 #[cfg(test)]
 pub mod samples;
+/// The cryptography of all TLS connections.
+#[expect(
+    deprecated,
+    reason = "ring has no post-quantum key exchange, but everything else here uses it, and it builds quickly"
+)]
+pub fn crypto_provider() -> CryptoProvider {
+    ring::default_provider()
+}
+
 #[cfg(test)]
 mod tests;

@@ -9,7 +9,7 @@ use crate::{
     command::Request,
     ids::{NamespaceId, RegionId, Slot, Stamp, crc},
 };
-use hmac::{Hmac, Mac, digest::Key as MacKey};
+use hmac::{Hmac, KeyInit, Mac, digest::Key as MacKey};
 use sha2::Sha256;
 
 /// The length of a minted id.

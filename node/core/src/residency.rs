@@ -20,7 +20,7 @@ use crate::{
     session::{Body, Fields, Kind, Life, Record},
     state::{JOURNAL, journaled_namespace},
 };
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 use std::{
     borrow::Cow,
@@ -144,7 +144,7 @@ impl Residency {
     fn mac(&self, parts: &[&[u8]]) -> [u8; 32] {
         let mut key = [0; 64];
         key[..16].copy_from_slice(&self.key.to_be_bytes());
-        let mut mac = <Hmac<Sha256> as Mac>::new(&key.into());
+        let mut mac = <Hmac<Sha256> as KeyInit>::new(&key.into());
         parts.iter().for_each(|part| mac.update(part));
         mac.finalize().into_bytes().into()
     }

@@ -11,16 +11,20 @@ macro_rules! schema {
     };
     ($type:ident $(as $name:literal)? = $json:tt) => {
         impl schemars::JsonSchema for $type {
-            fn is_referenceable() -> bool {
-                !Self::schema_name().is_empty()
+            fn inline_schema() -> bool {
+                Self::schema_name().is_empty()
             }
 
-            fn schema_name() -> String {
-                concat!($($name)?).to_owned()
+            fn schema_name() -> std::borrow::Cow<'static, str> {
+                concat!($($name)?).into()
             }
 
-            fn json_schema(_: &mut schemars::SchemaGenerator) -> schemars::schema::Schema {
-                serde_json::from_value(serde_json::json!($json)).expect("a valid schema")
+            fn schema_id() -> std::borrow::Cow<'static, str> {
+                std::any::type_name::<Self>().into()
+            }
+
+            fn json_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
+                schemars::json_schema!($json)
             }
         }
     };

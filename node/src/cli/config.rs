@@ -84,7 +84,7 @@ pub fn run(args: ConfigArgs) -> anyhow::Result<()> {
         Act::Show { file, effective, output } => {
             let given = Given::read(Texts::new(), file.or_else(installed).as_deref())?;
             let derived = given.node()?.derived();
-            let derived = Some(&derived).filter(|_| effective);
+            let derived = effective.then_some(&derived);
             output::print(&match output {
                 Format::Toml => describe(&given, derived),
                 Format::Json => json(&describe_as_json(&given, derived))?,

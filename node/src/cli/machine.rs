@@ -1,7 +1,7 @@
 //! The clock and the random numbers of the machine on which a command runs.
 
 use anyhow::Context;
-use rand::TryRngCore;
+use rand::TryRng;
 use sojourn_storage::env::millis;
 use std::time::UNIX_EPOCH;
 
@@ -13,6 +13,6 @@ pub fn now_ms() -> u64 {
 /// Bytes that nobody can guess.
 pub fn random<const BYTES: usize>() -> anyhow::Result<[u8; BYTES]> {
     let mut random = [0; BYTES];
-    rand::rngs::OsRng.try_fill_bytes(&mut random).context("cannot get random bytes from the operating system")?;
+    rand::rngs::SysRng.try_fill_bytes(&mut random).context("cannot get random bytes from the operating system")?;
     Ok(random)
 }

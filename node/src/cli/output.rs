@@ -72,7 +72,7 @@ pub fn terminal_size() -> Option<(usize, usize)> {
 /// `format!`: that is for numbers.
 pub fn table(headings: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let mut table = Table::new();
-    table.load_preset(presets::NOTHING).set_header(headings.iter().map(|heading| heading.trim_start_matches('>')));
+    table.load_style(presets::NOTHING).set_header(headings.iter().map(|heading| heading.trim_start_matches('>')));
     table.add_rows(rows.into_iter().map(|row| Vec::from_iter(row.iter().map(|cell| printable(cell)))));
     for (column, heading) in table.column_iter_mut().zip(headings) {
         column.set_padding((0, 2));

@@ -14,7 +14,8 @@ use std::{
     sync::OnceLock,
 };
 use tokio_rustls::rustls::{
-    ClientConfig, RootCertStore,
+    ClientConfig, ConfigBuilder, RootCertStore,
+    client::WantsClientCert,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
 };
 
@@ -156,7 +157,7 @@ impl Access {
             }
             None => drop(roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs)),
         }
-        let config = ClientConfig::builder().with_root_certificates(roots);
+        let config = trusting(roots)?;
         let config = match &self.identity {
             None => config.with_no_client_auth(),
             Some((certificate, key)) => {
@@ -205,6 +206,12 @@ fn read_secret(file: &Path) -> anyhow::Result<String> {
     let mode = std::fs::metadata(file).with_context(cannot)?.mode();
     ensure!(mode & 0o077 == 0, "the secret in {0} is accessible to other users: run chmod 600 {0}", file.display());
     Ok(small_file::read_text(file).with_context(cannot)?.trim().to_owned())
+}
+
+/// Begins the TLS configuration of a client.
+pub fn trusting(roots: RootCertStore) -> anyhow::Result<ConfigBuilder<ClientConfig, WantsClientCert>> {
+    let builder = ClientConfig::builder_with_provider(sojourn_consensus::certificates::crypto_provider().into());
+    Ok(builder.with_safe_default_protocol_versions()?.with_root_certificates(roots))
 }
 
 #[cfg(test)]

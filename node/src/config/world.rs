@@ -4,7 +4,7 @@ use super::{
     Fault, Source,
     places::{self, PEERS_PORT},
 };
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 use sojourn_cluster::rpc::directory::Neighbour;
 use sojourn_consensus::peers::OutboundProxy;

@@ -2,7 +2,7 @@
 
 use super::transit::Meter;
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::RngExt;
 use std::{
     sync::atomic::{AtomicU64, Ordering},
     time::Duration,

@@ -107,7 +107,7 @@ impl Wan {
     /// There is no region of this name.
     pub async fn serve(&self, region: &str, listener: TcpListener) -> Result<std::convert::Infallible, NoPair> {
         let region = self.number(region)?;
-        Ok(connect_proxy::serve(self.inner.clone(), region, listener).await)
+        match connect_proxy::serve(self.inner.clone(), region, listener).await {}
     }
 
     /// The direction from one region to another, by their names.

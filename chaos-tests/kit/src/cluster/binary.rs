@@ -9,10 +9,15 @@ use std::{
     sync::Once,
 };
 
-/// The profile of a program that lies where cargo puts it; tests lie a folder further down. Published figures are of `dist`.
+/// The directory of the profile in which cargo has built a program. It has tests in `build/PACKAGE/HASH/out`.
+pub fn profile_directory(program: &Path) -> &Path {
+    let build = program.ancestors().nth(4).filter(|it| it.ends_with("build"));
+    build.unwrap_or(program).parent().unwrap_or(program)
+}
+
+/// The profile of a program that lies where cargo puts it. Published figures are of `dist`.
 pub fn profile_of(program: &Path) -> Option<&'static str> {
-    let mut above = program.ancestors().skip(1).take(2).filter_map(Path::file_name);
-    above.find_map(|name| ["debug", "release", "dist"].into_iter().find(|profile| name == *profile))
+    ["debug", "release", "dist"].into_iter().find(|profile| profile_directory(program).ends_with(profile))
 }
 
 /// The `sojourn` binary: the one that `SOJOURN_BIN` names, or the workspace's own in the
@@ -58,4 +63,16 @@ pub(super) fn files_below(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
         files.extend(if path.is_dir() { files_below(&path)? } else { vec![path] });
     }
     Ok(files)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_test_finds_the_programs_of_its_profile() {
+        let own = env::current_exe().unwrap();
+        assert!(profile_directory(&own).join(".cargo-lock").exists(), "cargo has put {own:?} elsewhere");
+        assert_eq!(profile_of(Path::new("target/dist/sojourn")), Some("dist"));
+    }
 }

@@ -9,7 +9,7 @@ use crate::{
     },
     history::{Operation, Outcome},
 };
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};
 use std::hash::{DefaultHasher, Hash, Hasher};
 

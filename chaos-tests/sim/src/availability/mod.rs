@@ -23,7 +23,7 @@ use crate::{Plan, Report, ledger::Ledger};
 use cluster::Cluster;
 use finding::Symptom;
 use parking_lot::Mutex;
-use rand::{Rng, SeedableRng, distr::uniform::SampleRange, rngs::StdRng};
+use rand::{RngExt, SeedableRng, distr::uniform::SampleRange, rngs::StdRng};
 use scenario::Scenario;
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep, sleep_until, timeout};

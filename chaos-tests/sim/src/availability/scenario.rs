@@ -1,7 +1,7 @@
 //! The settings and the fault of one run. The timeline is fixed beforehand, so the oracles are pure functions of it.
 
 use clap::ValueEnum;
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 use sojourn_core::{
     lease::LEASE_MS_DEFAULT,
     logins::Eviction,

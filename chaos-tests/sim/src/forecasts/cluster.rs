@@ -8,7 +8,7 @@ use crate::{
     seat::{Abroad, FOUNDING, NAMES},
     world::{End, Running, World},
 };
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use sojourn_admin::api::Regions;
 use sojourn_cluster::{
     backend::Backend,

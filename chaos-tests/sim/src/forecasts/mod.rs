@@ -9,7 +9,7 @@ use crate::{Plan, Report, ledger::Ledger, zones};
 use cluster::Sites;
 use futures::future::join_all;
 use rand::{
-    Rng, SeedableRng,
+    RngExt, SeedableRng,
     rngs::StdRng,
     seq::{IndexedRandom, IteratorRandom},
 };
@@ -103,7 +103,7 @@ impl Run {
         Some(match rng.random_range(0..8) {
             0 | 1 if !is_alone => Event::SiteLost(site),
             2 | 3 if !is_alone => Event::SiteCutOff(site),
-            0 | 4 => Event::NodesLost(nodes.choose_multiple(rng, 2).copied().collect()),
+            0 | 4 => Event::NodesLost(nodes.sample(rng, 2).copied().collect()),
             1 | 2 | 5 if zone(victim).is_some() => {
                 Event::NodesLost(nodes.into_iter().filter(|(_, node)| zone(*node) == zone(victim)).collect())
             }

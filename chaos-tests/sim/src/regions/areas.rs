@@ -6,7 +6,7 @@
 use super::Regions;
 use crate::{clock::until, world::World};
 use parking_lot::Mutex;
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use sojourn_cluster::control::NotAgreed;
 use sojourn_core::{
     Key, Life, NamespaceId, Record, RegionId,

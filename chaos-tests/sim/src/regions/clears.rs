@@ -4,7 +4,7 @@
 use super::{Regions, settling};
 use crate::asking::set;
 use parking_lot::Mutex;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sojourn_cluster::{
     api::clear::clear,
     backend::{Backend, bulk::CLOCKS_APART_MS},

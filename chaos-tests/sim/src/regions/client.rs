@@ -10,7 +10,7 @@ use crate::{
     client::{Attempt, name, until_told, version},
     ledger::Told,
 };
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sojourn_cluster::backend::{
     Backend,
     bulk::{BulkOperation, BulkOutcome},

@@ -8,7 +8,7 @@ use crate::{
     scene::Scene,
     world::End,
 };
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use sojourn_consensus::peers::simulated::{SimulatedNetwork, Weather};
 use sojourn_core::NodeId;
 use sojourn_storage::env::tasks;

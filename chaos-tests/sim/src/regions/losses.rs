@@ -10,7 +10,7 @@ use crate::{
     scene::Scene,
     world::{End, World},
 };
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use sojourn_core::lease::{LEASE_MS_DEFAULT, LEASE_MS_MIN, assumed_ms};
 use std::{sync::Arc, time::Duration};
 

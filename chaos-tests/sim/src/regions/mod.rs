@@ -45,7 +45,7 @@ use areas::Audit;
 use client::Client;
 use contacts::Contacts;
 use history::History;
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use sojourn_cluster::{control::ControlOptions, replication::StreamBounds};
 use sojourn_consensus::peers::{RemoteRoster, simulated::SimulatedNetwork};
 use sojourn_core::{NodeId, change_feed::FeedBounds, control::FailoverMode};

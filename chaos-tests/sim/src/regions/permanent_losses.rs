@@ -2,7 +2,7 @@
 
 use super::{Regions, person, settling};
 use crate::world::Standing;
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 use sojourn_cluster::backend::Backend;
 use sojourn_core::control::{Cause, ControlCommand};
 use std::{sync::Arc, time::Duration};

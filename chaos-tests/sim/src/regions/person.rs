@@ -6,7 +6,7 @@ use crate::{
     plan::Losses,
     world::{Running, Standing},
 };
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use sojourn_cluster::{backend::Backend, control::NotAgreed};
 use sojourn_core::{
     RegionId,

@@ -1,7 +1,7 @@
 //! Somebody who gives slots of every region other shards while all goes on.
 
 use super::Regions;
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 use sojourn_cluster::{admin::AdminError, backend::Backend};
 use sojourn_core::{
     ShardId,

@@ -4,7 +4,7 @@
 use super::{Regions, areas, history::Moment, settling, travels};
 use crate::{refusals, scenes::redis::Redis};
 use parking_lot::Mutex;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use redis::Value as Reply;
 use sojourn_core::{
     Key, NamespaceId,

@@ -1,7 +1,7 @@
 //! Somebody who gives sessions other homes while all goes on.
 
 use super::Regions;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sojourn_cluster::admin::session_move::{Moved, NotMoved};
 use sojourn_core::{Key, Refusal, RegionId};
 use sojourn_storage::env::tasks;

@@ -4,7 +4,7 @@ use super::areas;
 use crate::asking::{self, create};
 use crate::seat::MINT_KEY;
 use parking_lot::Mutex;
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use sojourn_core::{
     Command, Condition, Expiry, Fields, Key, Kind, NamespaceId, Op, Owner, RegionId, Rules, Slot, Version,
     minted_ids::{MintKey, Minted},

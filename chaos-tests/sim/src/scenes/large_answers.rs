@@ -2,7 +2,7 @@
 
 use super::{Player, named};
 use crate::asking::{nameless, set};
-use rand::Rng;
+use rand::RngExt;
 use sojourn_core::{Expiry, Op, Outcome, Projection};
 use std::time::Duration;
 

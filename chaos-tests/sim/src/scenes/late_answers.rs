@@ -3,7 +3,7 @@
 
 use super::Player;
 use crate::asking::set;
-use rand::{Rng, seq::IndexedRandom};
+use rand::{RngExt, seq::IndexedRandom};
 use sojourn_core::{Expiry, Key, NodeId};
 use sojourn_storage::env::tasks;
 use std::time::Duration;

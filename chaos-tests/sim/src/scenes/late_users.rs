@@ -7,7 +7,7 @@ use crate::{
     faults,
     world::End,
 };
-use rand::Rng;
+use rand::RngExt;
 use sojourn_core::{Expiry, Fields, Key, Op, Outcome, Stamp};
 use std::time::Duration;
 

@@ -19,7 +19,7 @@ use super::{
     workload::{Cell, Nature},
     world::World,
 };
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sojourn_core::{Answer, Command, Key, Op, Outcome, Request, View, policy::Policy};
 use std::{sync::Arc, time::Duration};
 

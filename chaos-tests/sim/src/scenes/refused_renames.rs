@@ -2,7 +2,7 @@
 //! the session: whichever comes first, it is gone afterwards.
 
 use super::{Player, once};
-use rand::Rng;
+use rand::RngExt;
 use redis::Value as Reply;
 use sojourn_core::{Key, NamespaceId};
 use sojourn_storage::env::tasks;

@@ -6,7 +6,7 @@ use crate::{
     asking::{nameless, set},
     workload::{Cell, Nature},
 };
-use rand::{Rng, seq::IndexedRandom};
+use rand::{RngExt, seq::IndexedRandom};
 use sojourn_core::{Expiry, Key, Op, state::ANSWER_LEAP_MS_MAX};
 use sojourn_storage::env::tasks;
 use std::time::Duration;

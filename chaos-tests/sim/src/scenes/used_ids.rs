@@ -3,7 +3,7 @@
 
 use super::{Player, once, redis::Redis};
 use crate::asking::nameless;
-use rand::{Rng, seq::IndexedRandom};
+use rand::{RngExt, seq::IndexedRandom};
 use redis::Value as Reply;
 use sojourn_cluster::backend::Backend;
 use sojourn_core::{

@@ -3,7 +3,7 @@
 
 use super::Player;
 use crate::world::End;
-use rand::{Rng, seq::IndexedRandom};
+use rand::{RngExt, seq::IndexedRandom};
 use sojourn_cluster::status::GroupName;
 use std::time::Duration;
 use tokio::time::timeout;

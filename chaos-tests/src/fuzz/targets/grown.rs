@@ -3,7 +3,7 @@
 //! A decoder that is led through small random numbers takes them for tags, lengths and flags, and often reaches the end of a value.
 //! So types need no samples here, and a variant that is added is fed at once.
 
-use rand::{Rng, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use serde::de::DeserializeOwned;
 use sojourn_proto::wire::{Reader, Wire};
 

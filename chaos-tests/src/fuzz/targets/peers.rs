@@ -6,7 +6,7 @@ use super::{
 };
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt;
-use openraft::raft::{TransferLeaderRequest, VoteRequest};
+use openraft::raft::TransferLeaderRequest;
 use serde::{Serialize, de::DeserializeOwned};
 use sojourn_cluster::rpc::{
     forwarding::{decode_answer, encode_answer, take_u32, take_vote, vote_head},
@@ -18,7 +18,9 @@ use sojourn_consensus::{
         frame::{self, Kind, Message},
         links, read_message, take_frame,
     },
-    raft::{LogEntry, LogId, PieceHead, Types, Vote, decode_append, decode_entry, encode_entry, service},
+    raft::{
+        LogEntry, LogId, PieceHead, SentVoteRequest, Types, Vote, decode_append, decode_entry, encode_entry, service,
+    },
     shard::WriteBatch,
 };
 use sojourn_core::{Answer, Command, NodeId, Query};
@@ -35,7 +37,7 @@ pub const TARGETS: &[Target] = &[
 ];
 
 fn written<T: Serialize>(value: &T) -> Vec<u8> {
-    postcard::to_stdvec(value).unwrap_or_default()
+    postcard::to_vec(value).unwrap_or_default()
 }
 
 /// Reads a value, and panics unless it is the same after it was written and read again.
@@ -122,7 +124,7 @@ fn calls() -> Vec<(u8, Vec<u8>)> {
     });
     let bodies: [(u8, Vec<Vec<u8>>); 6] = [
         (service::APPEND, appends.collect()),
-        (service::VOTE, grown_postcard::<VoteRequest<Types>>().iter().map(written).collect()),
+        (service::VOTE, grown_postcard::<SentVoteRequest>().iter().map(written).collect()),
         (service::TRANSFER, grown_postcard::<TransferLeaderRequest<Types>>().iter().map(written).collect()),
         (service::SNAPSHOT, grown_postcard::<PieceHead>().iter().map(|head| sized(&written(head))).collect()),
         (WRITE, writes.collect()),
@@ -164,7 +166,7 @@ fn take_call(number: u8, mut body: Bytes) -> bool {
     }
     match number {
         service::APPEND => take_append(body),
-        service::VOTE | service::PRE_VOTE => read_postcard::<VoteRequest<Types>>(&body),
+        service::VOTE | service::PRE_VOTE => read_postcard::<SentVoteRequest>(&body),
         service::TRANSFER => read_postcard::<TransferLeaderRequest<Types>>(&body),
         service::CONFIRM | service::SUPPORT => read_postcard::<Vote>(&body),
         service::SNAPSHOT => {

@@ -20,7 +20,7 @@ fn corpus() -> Corpus {
     let shard = encode_container(FORMAT_VERSION, &meta).unwrap_or_default();
     let rows: Vec<_> = records.iter().map(|(key, record)| row(&head_key(key), &encode(record))).collect();
     let heads = grown_postcard::<SnapshotMetaOf<Types>>();
-    let heads = heads.iter().filter_map(|head| postcard::to_stdvec(head).ok());
+    let heads = heads.iter().filter_map(|head| postcard::to_vec(head).ok());
     let files = heads.zip(rows.chunks(8).cycle()).map(|(head, rows)| {
         let length = (head.len() as u32).to_le_bytes();
         [&length[..], &head, &row(&[1], &shard), &rows.concat(), &u32::MAX.to_le_bytes()].concat()

@@ -122,8 +122,8 @@ fn encode((at, values): Record<{ FIGURES.len() }>) -> Vec<u8> {
 fn decode(bytes: &[u8]) -> Record<{ FIGURES.len() }> {
     let (at, values) = bytes.split_at(8);
     let mut record = (at.try_into().map_or(0, u64::from_le_bytes), [f32::NAN; FIGURES.len()]);
-    for (value, bytes) in record.1.iter_mut().zip(values.chunks_exact(4)) {
-        *value = bytes.try_into().map_or(f32::NAN, f32::from_le_bytes);
+    for (value, bytes) in record.1.iter_mut().zip(values.as_chunks().0) {
+        *value = f32::from_le_bytes(*bytes);
     }
     record
 }

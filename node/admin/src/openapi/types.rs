@@ -1,7 +1,7 @@
 //! Turns the Rust types of operations into OpenAPI parameters, bodies, responses and schemas.
 
 use crate::{Html, PlainText, WebSocket, api};
-use schemars::{JsonSchema, SchemaGenerator, r#gen::SchemaSettings};
+use schemars::{JsonSchema, SchemaGenerator, generate::SchemaSettings};
 use serde_json::{Value, json};
 
 /// Collects the schemas of all operations.
@@ -14,8 +14,8 @@ pub struct Types {
 
 impl Types {
     pub fn new() -> Self {
-        let mut settings = SchemaSettings::draft2019_09();
-        settings.definitions_path = "#/components/schemas/".to_owned();
+        let mut settings = SchemaSettings::draft2020_12();
+        settings.definitions_path = "/components/schemas".into();
         Self { requests: settings.clone().into(), responses: settings.into(), item: Value::Null }
     }
 
@@ -129,9 +129,13 @@ fn simplify(schema: &mut Value) {
     keywords.retain(|keyword, value| match keyword.as_str() {
         "format" => value == "unix-ms",
         "minimum" => value != 0.0,
+        "maximum" => ![u8::MAX.into(), u16::MAX].iter().any(|largest| value == largest),
         "default" => value.is_boolean() || value.is_i64() || value.as_str().is_some_and(|text| !text.is_empty()),
         _ => true,
     });
+    if let Some(Value::String(text)) = keywords.get_mut("description") {
+        *text = Vec::from_iter(text.split("\n\n").map(|paragraph| paragraph.replace('\n', " "))).join("\n\n");
+    }
     // The handler chooses the default of an `Option`, so its doc comment ends with it.
     let description = keywords.get("description").and_then(Value::as_str).unwrap_or_default().to_owned();
     if let Some((text, default)) = description.split_once(" Default: ")
@@ -140,7 +144,7 @@ fn simplify(schema: &mut Value) {
         keywords.extend([("description".into(), text.into()), ("default".into(), default)]);
     }
     if let Some(Value::Array(variants)) = keywords.get("oneOf")
-        && let Some(names) = variants.iter().map(|it| it["enum"].as_array().cloned()).collect::<Option<Vec<_>>>()
+        && let Some(names) = variants.iter().map(names_of).collect::<Option<Vec<_>>>()
     {
         keywords.remove("oneOf");
         keywords.extend([("type".into(), "string".into()), ("enum".into(), names.concat().into())]);
@@ -156,6 +160,11 @@ fn simplify(schema: &mut Value) {
             _ => {}
         }
     }
+}
+
+/// The values that a variant of an enum without fields stands for.
+fn names_of(variant: &Value) -> Option<Vec<Value>> {
+    variant["enum"].as_array().cloned().or_else(|| Some(vec![variant.get("const")?.clone()]))
 }
 
 fn has(list: &Value, name: &str) -> bool {

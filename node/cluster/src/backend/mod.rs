@@ -296,7 +296,7 @@ pub const REQUEST_TIMEOUT: Duration = sojourn_core::timing::LEADER_SILENCE;
 pub type Results<T> = Vec<Result<T, Unavailable>>;
 
 /// The requests or results of one call. Most calls have one, which takes no allocation.
-pub type Few<T> = smallvec::SmallVec<[T; 1]>;
+pub type Few<T> = smallvec::SmallVec<T, 1>;
 
 /// A read in flight. Its memory is used again for the next one.
 pub type Reading = ReusableBoxFuture<'static, Result<Answer, Unavailable>>;

@@ -141,7 +141,7 @@ impl Pipeline {
         let (codec, mut reply) = (&self.codec, Reply::to_reads(self.observer.as_deref(), &reads));
         let (Store { host, migration, route, .. }, context) = (&codec.store, self.context());
         let mut answers = if let Some(error) = host.refusal_without_data() {
-            Few::from_elem(Err(error), reads.len())
+            smallvec::from_elem(Err(error), reads.len())
         } else if migration.takes_reads(&reads) {
             Box::pin(migration.read(&context, reads.into_vec())).await.into()
         } else {

@@ -4,7 +4,6 @@ use super::{BadFiles, authorities_in, certificates_in, explain, keep_loaded, pri
 use parking_lot::RwLock;
 use rustls::{
     ServerConfig,
-    crypto::ring,
     server::WebPkiClientVerifier,
     version::{TLS12, TLS13},
 };
@@ -68,7 +67,7 @@ fn load(env: &Env, options: &ClientTlsOptions) -> Result<[TlsAcceptor; 3], BadFi
     let private = private_key_in(env, "client_tls.key", key)?;
     let roots = authority.as_ref().map(|file| authorities_in(env, "client_tls.authority", file)).transpose()?;
     let versions = if *accepts_tls12 { &[&TLS13, &TLS12][..] } else { &[&TLS13] };
-    let provider = Arc::new(ring::default_provider());
+    let provider = Arc::new(super::crypto_provider());
     let built = || {
         let config = ServerConfig::builder_with_provider(provider.clone()).with_protocol_versions(versions)?;
         let config = if let Some(roots) = roots {

@@ -75,7 +75,7 @@ async fn a_caller_whose_certificate_is_for_another_name_is_refused() {
     let chain = certificates_in(&env, "tls.certificate", &files.certificate).expect("a certificate");
     let key = private_key_in(&env, "tls.key", &files.key).expect("a key");
     let roots = authorities_in(&env, "tls.authority", &files.authority).expect("an authority");
-    let shop = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let shop = ClientConfig::builder_with_provider(Arc::new(crypto_provider()))
         .with_protocol_versions(&[&TLS13])
         .expect("a version")
         .with_root_certificates(roots)

@@ -187,7 +187,7 @@ pub(super) const MAGIC: &[u8; 8] = b"sojourn\n";
 
 /// Sends `magic | length u32 | postcard`.
 pub(super) async fn write_message<T: Serialize>(stream: &mut (impl AsyncWrite + Unpin), words: &T) -> io::Result<()> {
-    let body = postcard::to_stdvec(words).map_err(io::Error::other)?;
+    let body = postcard::to_vec(words).map_err(io::Error::other)?;
     let length = u32::try_from(body.len()).map_err(io::Error::other)?;
     stream.write_all(&[MAGIC, &length.to_le_bytes()[..], &body].concat()).await?;
     stream.flush().await

@@ -58,11 +58,16 @@ pub(super) fn shut_down(raft: &Core) -> BoxFuture<'_, io::Result<()>> {
     Box::pin(async move { raft.shutdown().await.map_err(io::Error::other) })
 }
 
+/// If it `is_transfer`, the lease of this replica's leader does not hold it back.
 pub(super) fn vote(
     raft: &Core,
     request: VoteRequest<Types>,
+    is_transfer: bool,
 ) -> BoxFuture<'_, Result<VoteResponse<Types>, RaftError<Types>>> {
-    Box::pin(raft.vote(request))
+    Box::pin(async move {
+        let leadership_transfer_from = if is_transfer { Some(current_vote(raft).await?) } else { None };
+        raft.vote(VoteRequest { leadership_transfer_from, ..request }).await
+    })
 }
 
 pub(super) fn take_over(

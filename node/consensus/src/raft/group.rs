@@ -44,10 +44,7 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
 };
-use tokio::{
-    sync::{Mutex, RwLock, watch::Ref},
-    time::Instant,
-};
+use tokio::sync::{Mutex, RwLock, watch::Ref};
 
 type Metrics = WatchReceiverOf<Types, RaftMetrics<Types>>;
 type ServerMetrics = WatchReceiverOf<Types, RaftServerMetrics<Types>>;
@@ -64,8 +61,6 @@ pub struct RunningGroup<M: Machine> {
     /// Voters that did not answer in time when they were last asked. They are asked after the others.
     pub(super) late: parking_lot::Mutex<BTreeSet<NodeId>>,
     pub(super) vote_history: VoteHistory,
-    /// When the last append arrived that this replica has accepted.
-    pub(super) last_append: parking_lot::Mutex<Option<Instant>>,
     pub(super) reversions: Arc<LogReversions>,
     incoming: Mutex<SnapshotReceiver>,
     /// See [`Group::append_gate`].
@@ -110,7 +105,6 @@ impl<M: Machine> RunningGroup<M> {
             rpc,
             late: Default::default(),
             vote_history,
-            last_append: Default::default(),
             reversions,
             confirms_by_position: env.planted_bugs.has(Bug::ReadsConfirmedByPosition),
             incoming: Mutex::new(SnapshotReceiver::new(env, log.pacer(), snapshots)),
@@ -447,10 +441,6 @@ impl<M: Machine> Group for RunningGroup<M> {
 
     fn vote_history(&self) -> &VoteHistory {
         &self.vote_history
-    }
-
-    fn note_accepted(&self, arrived: Instant) {
-        *self.last_append.lock() = Some(arrived);
     }
 
     fn vote_refusal(&self, request: &VoteRequest<Types>) -> Option<VoteResponse<Types>> {

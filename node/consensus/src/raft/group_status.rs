@@ -190,7 +190,7 @@ impl<M: Machine> RunningGroup<M> {
             leader: metrics.current_leader.map(NodeId),
             term: metrics.current_term,
             voters: membership.voter_ids().map(NodeId).collect(),
-            learners: membership.learner_ids().map(NodeId).collect(),
+            learners: membership.non_write_voter_ids().map(NodeId).collect(),
             coming: match membership.get_joint_config().as_slice() {
                 [_, .., coming] => Some(coming.iter().copied().map(NodeId).collect()),
                 [] | [_] => None,

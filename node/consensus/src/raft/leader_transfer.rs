@@ -141,7 +141,7 @@ pub(super) async fn step_down(raft: Core, term: u64, heir: NodeId, after: Durati
     let still_leads = raft.is_leader() && raft.metrics().borrow_watched().current_term == term;
     if still_leads {
         let last_log_id = Some(LogId::new(LeaderId::new(term + 1, heir.0), u64::MAX));
-        let request = VoteRequest { vote: Vote::new(term + 1, heir.0), last_log_id, leadership_transfer: true };
-        let _stopping = calls::vote(&raft, request).await;
+        let request = VoteRequest::new(Vote::new(term + 1, heir.0), last_log_id);
+        let _stopping = calls::vote(&raft, request, true).await;
     }
 }

@@ -55,5 +55,5 @@ pub use snapshot::PieceHead;
 pub use snapshot_file::{SnapshotFile, SnapshotReader};
 pub use state_machine::{Loading, Machine, Unsaved};
 pub use stored_replica::StoredReplica;
-pub use types::{Applied, LogEntry, LogId, Proposal, Types, Vote, decode_entry, encode_entry};
+pub use types::{Applied, LogEntry, LogId, Proposal, SentVoteRequest, Types, Vote, decode_entry, encode_entry};
 pub(crate) use types::{container, malformed, open_container};

@@ -6,7 +6,7 @@ use super::{
     log_reversion::LogReversions,
     options::GroupParts,
     snapshot::Snapshot,
-    types::{LogId, Types, Vote, decode, decode_entry, malformed, payload, put_entry_head},
+    types::{LogId, SentVoteRequest, Types, Vote, decode, decode_entry, malformed, payload, put, put_entry_head},
 };
 use crate::peers::{CallError, Lane, Rpc};
 use bytes::{Buf, BufMut, Bytes};
@@ -17,7 +17,7 @@ use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::RPCOption,
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
+        AppendEntriesRequest, AppendResult, SnapshotResponse, StreamAppendError, StreamAppendResult,
         TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
@@ -88,7 +88,7 @@ impl Link {
     fn append(
         &self,
         request: &AppendEntriesRequest<Types>,
-    ) -> impl Future<Output = Result<StreamAppendResult<Types>, RPCError<Types>>> + Send + use<> {
+    ) -> impl Future<Output = Result<AppendResult<Types>, RPCError<Types>>> + Send + use<> {
         if let Some(committed) = request.leader_commit {
             self.pace.tell(committed.index);
         }
@@ -105,7 +105,7 @@ impl Link {
             {
                 return Err(rpc_error(CallError::Refused("the follower lost acknowledged entries".to_owned())));
             }
-            Ok(answer)
+            Ok(answer.map_err(Into::into))
         }
     }
 
@@ -115,7 +115,7 @@ impl Link {
         question: &Q,
         option: &RPCOption,
     ) -> Result<A, RPCError<Types>> {
-        let body = postcard::to_stdvec(question).map_err(|error| network_error(&error))?;
+        let body = postcard::to_vec(question).map_err(|error| network_error(&error))?;
         let group = self.group.to_le_bytes();
         let answer = self.rpc.call(self.target, Lane::Fast, service, &[&group, &body], option.soft_ttl()).await;
         decode(&answer.map_err(rpc_error)?).map_err(|error| network_error(&error))
@@ -129,15 +129,15 @@ impl RaftNetworkV2<Types> for Link {
         &mut self,
         request: AppendEntriesRequest<Types>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        self.append(&request).await.map(AppendEntriesResponse::from)
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        self.append(&request).await
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         _option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>, RPCError<Types>>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<Types>, RPCError<Types>>>, RPCError<Types>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
@@ -160,7 +160,7 @@ impl RaftNetworkV2<Types> for Link {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.ask(service::VOTE, &request, &option).await
+        self.ask(service::VOTE, &to_send(request), &option).await
     }
 
     async fn pre_vote(
@@ -168,7 +168,7 @@ impl RaftNetworkV2<Types> for Link {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.ask(service::PRE_VOTE, &request, &option).await
+        self.ask(service::PRE_VOTE, &to_send(request), &option).await
     }
 
     async fn full_snapshot(
@@ -188,6 +188,10 @@ impl RaftNetworkV2<Types> for Link {
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
         self.ask(service::TRANSFER, &request, &option).await
     }
+}
+
+fn to_send(request: VoteRequest<Types>) -> SentVoteRequest {
+    (request.vote, request.last_log_id, request.leadership_transfer_from.is_some())
 }
 
 /// Converts the error of a call for openraft. It backs off from a peer that is unreachable, overloaded or refuses,
@@ -218,9 +222,7 @@ impl<'a> Encoded<'a> {
     fn new(group: GroupId, request: &'a AppendEntriesRequest<Types>) -> io::Result<Self> {
         let mut heads = Vec::with_capacity(64 + 32 * request.entries.len());
         heads.put_u32_le(group);
-        put_sized(&mut heads, 0, |heads| {
-            postcard::to_extend(&(&request.vote, &request.prev_log_id, &request.leader_commit), heads)
-        })?;
+        put_sized(&mut heads, 0, |heads| put(heads, &(&request.vote, &request.prev_log_id, &request.leader_commit)))?;
         let mut payloads = Vec::with_capacity(request.entries.len());
         for entry in &request.entries {
             let payload = payload(entry);
@@ -243,14 +245,10 @@ impl<'a> Encoded<'a> {
 }
 
 /// Writes the output of `put` with its length before it. The length includes `more` bytes that are stored elsewhere.
-fn put_sized(
-    heads: &mut Vec<u8>,
-    more: usize,
-    put: impl FnOnce(Vec<u8>) -> postcard::Result<Vec<u8>>,
-) -> io::Result<()> {
+fn put_sized(heads: &mut Vec<u8>, more: usize, put: impl FnOnce(&mut Vec<u8>) -> io::Result<()>) -> io::Result<()> {
     let begin = heads.len();
     heads.put_u32_le(0);
-    *heads = put(std::mem::take(heads)).map_err(io::Error::other)?;
+    put(heads)?;
     let length = heads.len() - begin - LENGTH_BYTES + more;
     let length = u32::try_from(length).map_err(io::Error::other)?;
     heads[begin..begin + LENGTH_BYTES].copy_from_slice(&length.to_le_bytes());

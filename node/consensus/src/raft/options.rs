@@ -119,9 +119,9 @@ impl GroupOptions {
             // `LogReversions` allows it for a rebuild.
             allow_log_reversion: Some(false),
             enable_elect: may_lead,
-            // `heartbeats` sends them.
-            enable_heartbeat: false,
-            backoff: "50ms".to_owned(),
+            // This timer only sends heartbeats, which `heartbeats` does for all groups at once.
+            enable_tick: false,
+            backoff: Some("50ms".to_owned()),
             ..Config::default()
         };
         config.validate().map(Arc::new).map_err(io::Error::other)

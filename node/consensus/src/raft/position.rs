@@ -21,7 +21,7 @@ pub fn index_of(position: &Position) -> u64 {
 }
 
 pub fn encode_position(position: &Position) -> io::Result<Vec<u8>> {
-    postcard::to_extend(position, vec![POSITION_VERSION]).map_err(io::Error::other)
+    super::types::encode(&(POSITION_VERSION, position))
 }
 
 pub fn decode_position(bytes: &[u8]) -> io::Result<Position> {

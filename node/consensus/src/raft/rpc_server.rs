@@ -10,7 +10,7 @@ use super::{
     snapshot::{PieceAnswer, PieceHead, Snapshot},
     snapshot_file::SnapshotFile,
     snapshot_receiver::SnapshotReceiver,
-    types::{LeaderId, LogEntry, Types, Vote, decode, encode},
+    types::{LeaderId, LogEntry, SentVoteRequest, Types, Vote, decode, encode},
     vote_history::VoteHistory,
 };
 use crate::peers::Reply;
@@ -18,7 +18,9 @@ use bytes::{Buf, Bytes};
 use futures::{StreamExt, future::BoxFuture};
 use openraft::{
     alias::SnapshotOf,
-    raft::{AppendEntriesRequest, TransferLeaderError, TransferLeaderRequest, VoteRequest, VoteResponse},
+    raft::{
+        AppendEntriesRequest, StreamAppendError, TransferLeaderError, TransferLeaderRequest, VoteRequest, VoteResponse,
+    },
 };
 use parking_lot::Mutex;
 use sojourn_core::NodeId;
@@ -28,10 +30,7 @@ use std::{
     io,
     sync::{Arc, Weak},
 };
-use tokio::{
-    sync::{OwnedRwLockReadGuard, RwLock, RwLockWriteGuard, mpsc},
-    time::Instant,
-};
+use tokio::sync::{OwnedRwLockReadGuard, RwLock, RwLockWriteGuard, mpsc};
 
 /// The Raft groups of this node, as reachable from other nodes.
 #[derive(Default)]
@@ -52,8 +51,6 @@ pub trait Group: Send + Sync + 'static {
     fn votes_for(&self, leader: &LeaderId) -> bool;
     /// Which leaders this replica has confirmed, and when.
     fn vote_history(&self) -> &VoteHistory;
-    /// Notes when an append has arrived that restarted the election timeout.
-    fn note_accepted(&self, arrived: Instant);
     /// The answer to a candidate that lacks entries which this node had before its replica was removed; `None` if it
     /// lacks none.
     fn vote_refusal(&self, request: &VoteRequest<Types>) -> Option<VoteResponse<Types>>;
@@ -174,18 +171,17 @@ async fn run_appends(group: Arc<dyn Group>, mut arrivals: mpsc::UnboundedReceive
         let (feed, fed) = mpsc::unbounded_channel();
         let fed = futures::stream::unfold(fed, |mut fed| async move { Some((fed.recv().await?, fed)) });
         let mut results = group.raft().stream_append(fed.boxed()).boxed();
-        let mut replies: VecDeque<(Reply, Instant, OwnedRwLockReadGuard<()>)> = VecDeque::new();
+        let mut replies: VecDeque<(Reply, OwnedRwLockReadGuard<()>)> = VecDeque::new();
         loop {
             tokio::select! {
                 biased;
                 result = results.next(), if !replies.is_empty() => {
-                    let Some((reply, arrived, _answered)) = replies.pop_front() else { break };
+                    let Some((reply, _answered)) = replies.pop_front() else { break };
                     match result {
                         Some(Ok(result)) => {
                             let rejected = result.is_err();
-                            reply.respond(encode(&result));
+                            reply.respond(encode(&result.map_err(StreamAppendError::from)));
                             if rejected { break }
-                            group.note_accepted(arrived);
                         }
                         Some(Err(_)) | None => {
                             reply.refuse("the group stopped");
@@ -199,13 +195,13 @@ async fn run_appends(group: Arc<dyn Group>, mut arrivals: mpsc::UnboundedReceive
                         reply.refuse("a snapshot is being installed");
                         continue;
                     };
-                    replies.push_back((reply, Instant::now(), unanswered));
+                    replies.push_back((reply, unanswered));
                     // The receiver is part of `results`, which still exists.
                     let _closed = feed.send(request);
                 }
             }
         }
-        for (reply, ..) in replies {
+        for (reply, _) in replies {
             reply.refuse("an earlier append was rejected");
         }
     }
@@ -222,11 +218,12 @@ async fn answer(group: Arc<dyn Group>, number: u8, body: Bytes, reply: Reply) {
 }
 
 async fn vote(group: &dyn Group, number: u8, body: &[u8]) -> io::Result<Vec<u8>> {
-    let request = decode(body)?;
+    let (vote, last_log_id, is_transfer): SentVoteRequest = decode(body)?;
+    let request = VoteRequest::new(vote, last_log_id);
     let response = match group.vote_refusal(&request) {
         Some(refusal) => Ok(refusal),
         None if number == service::PRE_VOTE => group.raft().pre_vote(request).await,
-        None => calls::vote(group.raft(), request).await,
+        None => calls::vote(group.raft(), request, is_transfer).await,
     };
     encode(&response.map_err(io::Error::other)?)
 }

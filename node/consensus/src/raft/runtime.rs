@@ -7,7 +7,7 @@
 use super::watch::Watch;
 use openraft_rt::{AsyncRuntime, Instant, OptionalSend};
 use openraft_rt_tokio::{TokioInstant, TokioMpsc, TokioMutex, TokioOneshot, TokioRuntime};
-use rand_openraft::{RngExt, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use sojourn_storage::env::{on_timer_grid, simulated_u64, spawn};
 use std::{future::Future, time::Duration};
 
@@ -57,7 +57,7 @@ impl AsyncRuntime for Runtime {
     }
 
     fn thread_rng() -> Self::ThreadLocalRng {
-        let seed = simulated_u64().unwrap_or_else(|| rand_openraft::rng().random());
+        let seed = simulated_u64().unwrap_or_else(|| rand::rng().random());
         SmallRng::seed_from_u64(seed)
     }
 

@@ -25,7 +25,7 @@ impl<M: Machine> RunningGroup<M> {
         let metrics = self.metrics();
         let membership = metrics.membership_config.membership();
         let parts: [&[u8]; 3] = [&self.group.to_le_bytes(), &index.to_le_bytes(), &context.to_bytes()];
-        for node in membership.voter_ids().chain(membership.learner_ids()).filter(|node| *node != metrics.id) {
+        for node in membership.voter_ids().chain(membership.non_write_voter_ids()).filter(|node| *node != metrics.id) {
             self.rpc.notify(NodeId(node), Lane::Fast, service::TRACED, &parts);
         }
     }

@@ -73,29 +73,35 @@ pub type LogEntry = openraft::alias::EntryOf<Types>;
 /// The membership of a group, with the id of its log entry.
 pub type StoredMembership = openraft::alias::StoredMembershipOf<Types>;
 
+/// A request for a vote as nodes send it: the vote, the candidate's last entry, and whether a leader has handed over to it.
+///
+/// openraft's own form also names that leader, which released nodes do not. Only lease reads need it, and Sojourn has none.
+pub type SentVoteRequest = (Vote, Option<LogId>, bool);
+
 const BLANK: u8 = 0;
 const NORMAL: u8 = 1;
 const MEMBERSHIP: u8 = 2;
 
 /// Encodes an entry: `postcard(log id) | kind | payload`.
 pub fn encode_entry(entry: &LogEntry) -> io::Result<Bytes> {
-    let mut out = put_entry_head(Vec::with_capacity(32 + payload_bytes(entry)), entry).map_err(io::Error::other)?;
+    let mut out = Vec::with_capacity(32 + payload_bytes(entry));
+    put_entry_head(&mut out, entry)?;
     out.extend_from_slice(payload(entry));
     Ok(out.into())
 }
 
 /// Appends all bytes of an entry except its [`payload`].
-pub(super) fn put_entry_head(out: Vec<u8>, entry: &LogEntry) -> postcard::Result<Vec<u8>> {
-    let mut out = postcard::to_extend(&entry.log_id, out)?;
+pub(super) fn put_entry_head(out: &mut Vec<u8>, entry: &LogEntry) -> io::Result<()> {
+    put(out, &entry.log_id)?;
     match &entry.payload {
         EntryPayload::Blank => out.push(BLANK),
         EntryPayload::Normal(_) => out.push(NORMAL),
         EntryPayload::Membership(membership) => {
             out.push(MEMBERSHIP);
-            out = postcard::to_extend(membership, out)?;
+            put(out, membership)?;
         }
     }
-    Ok(out)
+    Ok(())
 }
 
 /// The last part of an entry's encoding: the proposed bytes.
@@ -129,7 +135,12 @@ pub fn decode_entry(bytes: &Bytes) -> io::Result<LogEntry> {
 
 /// Encodes a value as postcard.
 pub(super) fn encode<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
-    postcard::to_stdvec(value).map_err(io::Error::other)
+    postcard::to_vec(value).map_err(io::Error::other)
+}
+
+/// Appends a value as postcard.
+pub(super) fn put<T: Serialize>(out: &mut Vec<u8>, value: &T) -> io::Result<()> {
+    postcard::to_extend(value, out).map_err(io::Error::other)
 }
 
 /// Decodes a postcard value.

@@ -112,14 +112,14 @@ pub enum Claim {
     /// The leases for these home regions under these epochs.
     Leased {
         /// The home regions of the sessions for which the shard acted, with their epochs.
-        acting: SmallVec<[(RegionId, u32); 2]>,
+        acting: SmallVec<(RegionId, u32), 2>,
         /// A home region for which the shard did not act, and the roles that it had.
         other: Option<(RegionId, Roles)>,
     },
 }
 
 /// The home regions of some sessions. Mostly there is one.
-type Homes = SmallVec<[Option<RegionId>; 1]>;
+type Homes = SmallVec<Option<RegionId>, 1>;
 
 /// The home regions for which a shard acts, and the highest epoch that it has promised.
 type Roles = (BTreeMap<RegionId, u32>, Option<u32>);
@@ -133,7 +133,7 @@ impl Claim {
     fn lapsed(&self, leases: &Leases) -> Option<RegionId> {
         match self {
             Self::Free => None,
-            Self::Doubtful(home) => Some(*home).filter(|_| leases.is_in_doubt()),
+            Self::Doubtful(home) => leases.is_in_doubt().then_some(*home),
             Self::Leased { acting, .. } => {
                 acting.iter().find(|(home, epoch)| !leases.is_valid(*home, *epoch)).map(|(home, _)| *home)
             }
@@ -169,7 +169,7 @@ impl Sessions {
             return Claim::Free;
         }
         let state = self.state.read();
-        let (mut acting, mut other) = (SmallVec::<[_; 2]>::new(), None);
+        let (mut acting, mut other) = (SmallVec::<_, 2>::new(), None);
         for home in homes(&state) {
             match home {
                 Some(home) => match state.acts_for(home) {

@@ -84,7 +84,7 @@ pub struct Wait {
 #[derive(Debug, Default)]
 pub(super) struct Waits {
     /// Under load most requests have one.
-    noted: smallvec::SmallVec<[Wait; 1]>,
+    noted: smallvec::SmallVec<Wait, 1>,
     total: Duration,
 }
 

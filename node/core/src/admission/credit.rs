@@ -21,7 +21,7 @@ impl Credit {
     pub fn try_take(&self, cost: u32) -> bool {
         self.note_asked();
         let take = |left| (left > 0).then(|| left - i64::from(cost));
-        !self.is_closed.load(Relaxed) && self.left.fetch_update(Relaxed, Relaxed, take).is_ok()
+        !self.is_closed.load(Relaxed) && self.left.try_update(Relaxed, Relaxed, take).is_ok()
     }
 
     pub(super) fn note_asked(&self) {

@@ -229,7 +229,7 @@ impl World {
     fn start_poll(&mut self, state: &ControlState) -> Option<()> {
         let sealed_ms = self.zero_if(Bug::OlderLeasesIgnored, self.sealed_ms.unwrap_or(self.now_ms));
         let poll = match Poll::of_current(&state.grantors, sealed_ms) {
-            Some(poll) => Some(poll).filter(|_| state.has_grantors() && state.regions[&NA].away)?,
+            Some(poll) => (state.has_grantors() && state.regions[&NA].away).then_some(poll)?,
             None if self.left.bug == Some(Bug::SealsWithoutPoll) => Poll::to_seal(&Default::default()),
             None => Poll::to_seal(&state.grantors),
         };

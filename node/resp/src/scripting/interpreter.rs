@@ -7,7 +7,9 @@ use super::{
     json, library, message_pack, structs, values,
 };
 use crate::{args::OwnedArgs, error::Error, reply::Protocol};
-use mlua::{ChunkMode, Function, HookTriggers, Lua, LuaOptions, MultiValue, Result, StdLib, Table, Value, VmState};
+use mlua::{
+    Function, HookTriggers, Lua, LuaOptions, MultiValue, Result, StdLib, Table, Value, VmState, chunk::ChunkMode,
+};
 use std::{
     cell::{Cell, RefCell},
     collections::HashMap,

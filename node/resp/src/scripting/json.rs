@@ -30,7 +30,7 @@ pub fn library(lua: &Lua) -> Result<Table> {
         _ => Err(problem(lua, "bad argument #1 to 'encode' (expected 1 argument)")),
     };
     cjson.raw_set("encode", lua.create_function(encode)?)?;
-    let decode = |lua: &Lua, text: mlua::String| {
+    let decode = |lua: &Lua, text: mlua::LuaString| {
         let text = text.as_bytes();
         let mut reader = serde_json::Deserializer::from_slice(&text);
         let value = Builder(lua).deserialize(&mut reader);

@@ -26,7 +26,7 @@ pub fn library(lua: &Lua) -> Result<Table> {
         lua.create_string(out)
     };
     cmsgpack.raw_set("pack", lua.create_function(pack)?)?;
-    let unpack = |lua: &Lua, packed: mlua::String| {
+    let unpack = |lua: &Lua, packed: mlua::LuaString| {
         let packed = packed.as_bytes();
         let (mut reader, mut values) = (Reader { lua, rest: &packed }, MultiValue::new());
         while !reader.rest.is_empty() {

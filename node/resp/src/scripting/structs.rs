@@ -96,7 +96,7 @@ impl<'a> Format<'a> {
     }
 }
 
-fn pack(lua: &Lua, words: &MultiValue) -> Result<mlua::String> {
+fn pack(lua: &Lua, words: &MultiValue) -> Result<mlua::LuaString> {
     let (mut format, mut out, mut at) = (Format::new(lua, words, "pack")?, Vec::new(), 1);
     while let Some(part) = format.part(out.len())? {
         out.resize(out.len() + part.gap, 0);

@@ -144,7 +144,7 @@ impl Results {
         } else if let Value::String(digits) = field("big_number") {
             self.reply.big_number(&digits.to_string_lossy());
         } else if let Value::Table(verbatim) = field("verbatim_string") {
-            let part = |name: &str| verbatim.raw_get::<mlua::String>(name).map(|text| text.as_bytes().to_vec());
+            let part = |name: &str| verbatim.raw_get::<mlua::LuaString>(name).map(|text| text.as_bytes().to_vec());
             match (part("format"), part("string")) {
                 (Ok(format), Ok(text)) => self.reply.verbatim_of(&format, &text),
                 _ => self.reply.array(0),

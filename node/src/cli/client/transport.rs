@@ -19,7 +19,7 @@ use std::{
     time::Duration,
 };
 use tokio::{net::lookup_host, time::timeout};
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+use tokio_rustls::rustls::RootCertStore;
 use tower::{
     ServiceExt,
     timeout::{Timeout, error::Elapsed},
@@ -55,7 +55,7 @@ pub async fn send(access: &Access, node: &str, call: &EncodedCall) -> Result<Rep
     let (scheme, connect_timeout, tls) = if is_secure {
         ("https", 2 * CONNECT_TIMEOUT, access.tls().map_err(Failure::Fatal)?.clone())
     } else {
-        let unused = ClientConfig::builder().with_root_certificates(RootCertStore::empty());
+        let unused = crate::cli::profile::trusting(RootCertStore::empty()).map_err(Failure::Fatal)?;
         ("http", CONNECT_TIMEOUT, unused.with_no_client_auth())
     };
     let uri =

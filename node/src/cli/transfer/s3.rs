@@ -87,7 +87,7 @@ impl Place {
     fn with(builder: AmazonS3Builder, bucket_and_key: &str) -> anyhow::Result<Self> {
         let (bucket, key) = bucket_and_key.split_once('/').unwrap_or((bucket_and_key, ""));
         ensure!(!bucket.is_empty(), "the URL has no bucket: use s3://BUCKET/PREFIX/");
-        let _installed_already = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
+        let _installed_already = sojourn_consensus::certificates::crypto_provider().install_default();
         let mut builder = builder
             // Not every provider has it, and objects are deleted one at a time anyway.
             .with_disable_bulk_delete(true)

@@ -1,7 +1,7 @@
 //! The interfaces of [`Env`], implemented with the operating system.
 
 use super::{Clock, Disk, DiskFile, DiskLock, Env, FileMark, PlantedBugs, Random, Spawn, SyncFuture, Work, millis};
-use rand::TryRngCore;
+use rand::TryRng;
 use std::{
     fs,
     io::{self, Read},
@@ -65,7 +65,7 @@ impl Random for OsRandom {
     fn next_u64(&self) -> u64 {
         // A node without random numbers must not issue session ids.
         #[allow(clippy::expect_used)]
-        rand::rngs::OsRng.try_next_u64().expect("the operating system's random number generator failed")
+        rand::rngs::SysRng.try_next_u64().expect("the operating system's random number generator failed")
     }
 }
 

@@ -6,7 +6,7 @@
 use crate::log::GroupId;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use rand_openraft::{RngExt, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use std::{
     cell::RefCell,
     fmt,

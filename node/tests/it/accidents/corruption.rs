@@ -1,7 +1,7 @@
 //! Flipped bits, truncated files and missing files in the data directory of one node.
 
 use super::{follow_all, metric, terminate};
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use sojourn_test_kit::{
     cluster::{CONTINENTS, Cluster, eu, na},
     history::{History, Operation},

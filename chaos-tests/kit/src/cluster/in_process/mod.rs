@@ -322,7 +322,8 @@ fn position(node: NodeId) -> usize {
 fn directory() -> PathBuf {
     static MADE: AtomicUsize = AtomicUsize::new(0);
     let tests = env::current_exe().expect("this program");
-    let (target, name) = tests.ancestors().nth(3).zip(tests.file_name()).expect("where cargo puts tests");
+    let (target, name) =
+        super::profile_directory(&tests).parent().zip(tests.file_name()).expect("where cargo puts tests");
     let directory = target.join("tmp").join(name).join(MADE.fetch_add(1, Ordering::Relaxed).to_string());
     if directory.exists() {
         fs::remove_dir_all(&directory).expect("the last run's directory can go");

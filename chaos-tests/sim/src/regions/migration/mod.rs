@@ -10,7 +10,7 @@ pub use users::{Call, read_all};
 
 use super::Regions;
 use parking_lot::Mutex;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sojourn_cluster::backend::Backend;
 use sojourn_core::{Key, NamespaceId, migration::Phase};
 use sojourn_migrate::SimulatedStores;

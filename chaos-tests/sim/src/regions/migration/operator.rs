@@ -2,7 +2,7 @@
 
 use super::{NAME, NAMESPACE, url, users};
 use crate::regions::{Regions, settling};
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use sojourn_core::{migration::Phase, policy::Policy};
 use sojourn_migrate::{MigrationError, MigrationStatus, Migrations, Start};
 use sojourn_storage::env::tasks;

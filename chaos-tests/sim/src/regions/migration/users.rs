@@ -11,7 +11,7 @@ use crate::{
     },
     scenes::redis::Redis,
 };
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use redis::Value as Reply;
 use sojourn_core::Key;
 use sojourn_stores::StoredSession;

@@ -6,7 +6,7 @@ use crate::{
     asking::{create, set},
     regions::reference::Rank,
 };
-use rand::Rng;
+use rand::RngExt;
 use sojourn_core::{Expiry, Fields, Key, Op, Outcome, Stamp};
 use std::time::Duration;
 

@@ -21,7 +21,7 @@ use crate::{
     scene::Scene,
     world::{End, Running},
 };
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sojourn_core::{Answer, Command, Key, Life, Op, Outcome, Rules, View, policy::Policy};
 use std::{sync::Arc, time::Duration};
 

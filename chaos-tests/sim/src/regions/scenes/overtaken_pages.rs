@@ -6,7 +6,7 @@ use crate::{
     asking::{self, set},
     world::World,
 };
-use rand::{Rng, seq::IndexedRandom};
+use rand::{RngExt, seq::IndexedRandom};
 use sojourn_cluster::status::GroupName;
 use sojourn_core::{Expiry, Key, NodeId, ShardId, Slot, ids::SLOTS};
 use std::{sync::Arc, time::Duration};

@@ -2,7 +2,7 @@
 
 use super::Player;
 use crate::{asking::create, world::Running};
-use rand::Rng;
+use rand::RngExt;
 use sojourn_cluster::{
     api::{Api, NamespaceScope},
     backend::Backend,

@@ -10,7 +10,7 @@ use crate::{
     regions::Regions,
 };
 use futures::future::join_all;
-use rand::Rng;
+use rand::RngExt;
 use sojourn_cluster::backend::{Backend, Read};
 use sojourn_core::{Answer, Expiry, Key, Outcome};
 use std::time::Duration;

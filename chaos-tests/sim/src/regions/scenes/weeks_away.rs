@@ -1,7 +1,7 @@
 //! A region is down for weeks, in which others forget what they need not remember.
 
 use super::Player;
-use rand::Rng;
+use rand::RngExt;
 use std::time::Duration;
 
 /// A day.

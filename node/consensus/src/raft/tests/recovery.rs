@@ -150,10 +150,10 @@ async fn a_snapshot_does_not_overtake_heartbeats_that_wait_for_an_earlier_one() 
             (follower.raft().clone(), AppendEntriesRequest { vote, prev_log_id, entries, leader_commit: had });
         tokio::spawn(async move { raft.append_entries(request).await })
     };
-    append(vote, had, entries.clone()).await.expect("ended").expect("appended");
+    append(vote, had, entries.clone()).await.expect("ended").expect("running").expect("appended");
     // Only heartbeats of a new term queue up.
     let vote = Vote::new_committed(vote.leader_id.term + 1, vote.leader_id.node_id);
-    append(vote, had, Vec::new()).await.expect("ended").expect("accepted");
+    append(vote, had, Vec::new()).await.expect("ended").expect("running").expect("accepted");
 
     let is_first = AtomicBool::new(true);
     disks[slow.0 as usize - 1].set_sync_delay(Some(Arc::new(move |_| {

@@ -12,7 +12,7 @@
 use super::sectors::Content;
 use crate::env::{Disk, DiskFile, DiskLock, SyncFuture, Work};
 use parking_lot::Mutex;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,

@@ -1,6 +1,6 @@
 //! One file of the simulated disk: what programs see, and what would survive a power cut.
 
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 use std::collections::BTreeMap;
 
 /// The unit that a disk writes completely or not at all.

@@ -15,7 +15,7 @@ use crate::env::{
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{io, path::PathBuf, sync::Arc, time::Duration};
 use tokio::{sync::oneshot, task::AbortHandle};
 
