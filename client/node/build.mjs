@@ -3,11 +3,14 @@
 import { execSync } from "node:child_process";
 import { cpSync, existsSync, readdirSync, rmSync } from "node:fs";
 
-const COMPILER = "node_modules/typescript/bin/tsc";
+// This is TypeScript 7. The package named `typescript` is version 6, whose API typescript-eslint needs.
+const COMPILER = "node_modules/@typescript/native/bin/tsc";
 const DEGRADED = "../../deploy/examples/express/sojourn-degraded";
 
 // In neither case does npm install the compiler. The flags override settings inherited from the calling npm.
-if (!existsSync(COMPILER)) execSync("npm ci --prefix . --include=dev --ignore-scripts --no-audit --no-fund", { stdio: "inherit" });
+// The compiler's executable is an optional dependency, one for each platform.
+const INSTALL = "npm ci --prefix . --include=dev --include=optional --ignore-scripts --no-audit --no-fund";
+if (!existsSync(COMPILER)) execSync(INSTALL, { stdio: "inherit" });
 rmSync("dist", { recursive: true, force: true });
 execSync(`node ${COMPILER}`, { stdio: "inherit" });
 

@@ -10,14 +10,17 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
 cd "$package"
-npm ci --include=dev --ignore-scripts
+npm ci --include=dev --include=optional --ignore-scripts
 node_modules/.bin/eslint --max-warnings=0 src
 npm pack --pack-destination "$work"
 
 cp test/*.* "$work"
 cd "$work"
 npm install --no-save --ignore-scripts ./sojourn-session-*.tgz
-"$package/node_modules/.bin/tsc" --noEmit --strict --skipLibCheck --target es2023 --lib es2023 --module node16 types.mts types.cts
+# Applications compile with TypeScript 7, or with 6 for the sake of their linters.
+for compiler in @typescript/native typescript; do
+    node "$package/node_modules/$compiler/bin/tsc" --noEmit --strict --skipLibCheck --target es2025 --lib es2025 --module nodenext types.mts types.cts
+done
 [ $# -gt 0 ] || set -- ./*.test.mjs
 TMPDIR=$work node --test --test-concurrency=2 --test-timeout=600000 --test-reporter=spec "$@"
 echo "the Node package passed in $SECONDS s"

@@ -81,7 +81,7 @@ function integer(name: string, value: number, min = 1): number {
 
 function endpointOf(text: string, name: string, options: SojournStoreOptions): Endpoint {
   // Errors leave out the URL, which may contain a password.
-  const url = URL.canParse(text) ? new URL(text) : undefined;
+  const url = URL.parse(text);
   if (!url?.hostname || !/^rediss?:$/.test(url.protocol) || !/^(\/\d*)?$/.test(url.pathname)) {
     throw new TypeError(`${name} must have the form redis[s]://[user:password@]host[:port][/db]`);
   }

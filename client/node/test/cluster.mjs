@@ -89,7 +89,7 @@ export async function startCluster(regions, nodes, flags = []) {
     /** How often the first node has waited for another region. */
     async regionWaits() {
       const text = await (await fetch(`http://127.0.0.1:${base + 2}/metrics`, { headers: { connection: "close" } })).text();
-      return [...text.matchAll(/^sojourn_region_waits_total\S* (\d+)/gm)].reduce((sum, match) => sum + Number(match[1]), 0);
+      return text.matchAll(/^sojourn_region_waits_total\S* (\d+)/gm).reduce((sum, match) => sum + Number(match[1]), 0);
     },
   };
 }
