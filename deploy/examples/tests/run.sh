@@ -12,7 +12,7 @@ cd "$work"
 cp -r "$root"/deploy/examples/{django,flask,laravel,tests/*} "$root"/client/node/test/{cluster.mjs,package*.json} "$root"/{deploy/haproxy/haproxy.cfg,docs/frameworks} .
 cp "$root"/deploy/examples/express/*.{js,css} express
 (cd "$root/client/node" && npm pack --silent --pack-destination "$work")
-npm install --no-save --ignore-scripts ./sojourn-session-*.tgz passport@0.7.0 playwright-core@1.65.2 axe-core@4.14.1
+npm install --no-save --ignore-scripts ./sojourn-session-*.tgz passport@0.7.0 playwright-core@1.66.1 axe-core@4.14.2
 [ -d venv ] || python3 -m venv venv
 # The requirements name the Python package by a relative path.
 (cd "$root/deploy/examples/django" && "$work/venv/bin/pip" install --quiet --disable-pip-version-check -r requirements.txt -r ../flask/requirements.txt)
