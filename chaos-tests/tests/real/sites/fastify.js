@@ -1,5 +1,5 @@
 // @fastify/session with the Node package or connect-redis. By default it saves the session on every page view.
-// Versions from 11.2 need a store with `compareAndSet`, which connect-redis lacks.
+// It stays at 11.1: the comparison with Redis runs on connect-redis, which lacks the `compareAndSet` that 11.2 needs.
 
 import cookie from "@fastify/cookie";
 import session from "@fastify/session";
