@@ -29,6 +29,8 @@ pub fn certified(host: &str) -> TempDir {
 
 #[tokio::test]
 async fn clients_are_secured_by_the_nodes_certificate_and_may_need_one_themselves() {
+    // The Redis client needs it.
+    let _chosen_already = sojourn_consensus::certificates::crypto_provider().install_default();
     let directory = certified("127.0.0.1");
     certs(&directory, &["client", "shop"]);
     let file = |name: &str| directory.path().join(name).display().to_string();
