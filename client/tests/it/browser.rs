@@ -44,7 +44,7 @@ impl Browser {
         let mut request = Request::get(path)
             .header(USER_AGENT, "Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0");
         if !cookies.is_empty() {
-            request = request.header(COOKIE, cookies.join("; "));
+            request = request.header(COOKIE, cookies.join("; ").into_bytes());
         }
         let request = request.body(Body::empty()).expect("a request");
         let (head, body) = self.app.clone().oneshot(request).await.expect("answered").into_parts();

@@ -155,6 +155,7 @@ fn simplify(schema: &mut Value) {
     for (keyword, value) in keywords {
         match (keyword.as_str(), value) {
             ("enum", Value::Array(names)) if is_nullable && !names.contains(&Value::Null) => names.push(Value::Null),
+            ("required", Value::Array(names)) => names.sort_by_key(Value::to_string),
             ("properties", Value::Object(fields)) => fields.values_mut().for_each(simplify),
             ("items" | "additionalProperties", inner) => simplify(inner),
             _ => {}
