@@ -286,16 +286,16 @@ fn strange(key: &'static str, file: &Path, what: &'static str) -> BadFiles {
     BadFiles(format!("`{key}` ({}) contains no {what} in PEM format: correct the file or the setting", file.display()))
 }
 
-#[cfg(test)]
-pub mod samples;
-/// The cryptography of all TLS connections.
+/// The cryptography of TLS connections, except those of MongoDB's driver, which brings its own.
 #[expect(
     deprecated,
-    reason = "ring has no post-quantum key exchange, but everything else here uses it, and it builds quickly"
+    reason = "ring has no post-quantum key exchange, but sessions are encrypted with it too, and it builds quickly"
 )]
 pub fn crypto_provider() -> CryptoProvider {
     ring::default_provider()
 }
 
+#[cfg(test)]
+pub mod samples;
 #[cfg(test)]
 mod tests;

@@ -17,7 +17,7 @@ pub async fn open(settings: &StoreSettings) -> Result<Arc<dyn SessionStore>, Sto
         return Err(StoreError::setting(name, "the file is larger than the limit of 1 MiB: check the path"));
     }
     // MongoDB's driver brings a second provider. The others then panic, unless the process has chosen one.
-    #[expect(deprecated, reason = "ring has no post-quantum key exchange, but nodes use it for all their connections")]
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange, but nodes use it among themselves too")]
     let _chosen_already = rustls::crypto::ring::default_provider().install_default();
     match driver(&settings.scheme())? {
         #[cfg(feature = "redis")]
