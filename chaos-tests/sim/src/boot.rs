@@ -17,7 +17,7 @@ use sojourn_consensus::peers::{
 };
 use sojourn_core::Bug;
 use sojourn_storage::{
-    env::{Env, Life, Random, Spawn, Work, tasks},
+    env::{Env, Life},
     log::{Log, LogOptions, OpenError},
 };
 use std::{io, path::Path, sync::Arc, time::Duration};
@@ -52,25 +52,6 @@ pub(super) enum NotStarted {
     Entrance(#[from] JoinError),
     #[error(transparent)]
     Region(#[from] io::Error),
-}
-
-/// The seams of every simulated node.
-pub(super) struct Seams;
-
-impl Random for Seams {
-    fn next_u64(&self) -> u64 {
-        tasks::simulated_u64().unwrap_or(1)
-    }
-}
-
-impl Spawn for Seams {
-    fn spawn(&self, _name: &'static str, work: Work) {
-        drop(tasks::spawn(work));
-    }
-
-    fn spawn_blocking(&self, _name: &'static str, work: Work) {
-        drop(tasks::spawn(work));
-    }
 }
 
 /// How long a node that nobody let in waits before it asks the next member.

@@ -1,7 +1,7 @@
 //! The clocks of one simulated machine, and how far a node that follows the rules may be from them.
 
 use parking_lot::Mutex;
-use sojourn_storage::env::Clock;
+use sojourn_storage::env::{Clock, millis};
 use std::{
     cell::Cell,
     sync::{
@@ -32,7 +32,7 @@ pub struct Suspended {
 impl Suspended {
     /// Suspends all machines for so long.
     pub fn suspend(&self, time: Duration) {
-        self.ms.fetch_add(u64::try_from(time.as_millis()).unwrap_or(u64::MAX), Relaxed);
+        self.ms.fetch_add(millis(time), Relaxed);
     }
 
     /// For how long they were suspended in all.
@@ -138,10 +138,6 @@ impl MachineClock {
         };
         *bounds = Some(next);
         *bounds
-    }
-
-    fn boot_ms(&self) -> u64 {
-        u64::try_from(self.boot().as_millis()).unwrap_or(u64::MAX)
     }
 }
 

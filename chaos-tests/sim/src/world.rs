@@ -1,7 +1,7 @@
 //! A region of simulated machines, alone or one of several: started, crashed and started again.
 
 use super::{
-    boot::{self, Death, NotStarted, Parts, Seams},
+    boot::{self, Death, NotStarted, Parts},
     clock::{MachineClock, Suspended},
     coverage::Coverage,
     ledger::{Eyes, Ledger},
@@ -36,7 +36,10 @@ use sojourn_core::{
 use sojourn_migrate::Migrations;
 use sojourn_storage::{
     engine::StorageOptions,
-    env::{Env, Life, simulated::SimulatedDisk},
+    env::{
+        Env, Life, millis,
+        simulated::{SimulatedDisk, VirtualEnv},
+    },
     log::GroupId,
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -247,7 +250,7 @@ impl World {
         machine.clock.node_starts();
         self.observe_clocks();
         self.ledger.starts(number);
-        let started = life.spawn(boot::open(self.parts(number, &life, disk))).await;
+        let started = life.spawn(boot::open(self.parts(number, &life, &disk))).await;
         if life.has_ended() {
             return;
         }
@@ -489,8 +492,7 @@ impl World {
         let now = self.ledger.now();
         self.ledger.with(|book| {
             let passed = now.saturating_sub(std::mem::replace(&mut book.clocks_seen, now));
-            let gone_on = u64::try_from(passed.as_millis()).unwrap_or(u64::MAX) / 2;
-            book.latest_ms = (book.latest_ms + gone_on).max(latest_ms.unwrap_or(0));
+            book.latest_ms = (book.latest_ms + millis(passed) / 2).max(latest_ms.unwrap_or(0));
             book.earliest_ms = earliest_ms.unwrap_or(0);
         });
     }
@@ -528,16 +530,9 @@ impl World {
         }
     }
 
-    fn parts(&self, number: usize, life: &Life, disk: SimulatedDisk) -> Parts {
+    fn parts(&self, number: usize, life: &Life, disk: &SimulatedDisk) -> Parts {
         let machine = &self.machines[number];
-        let env = Env {
-            clock: machine.clock.clone(),
-            disk: Arc::new(disk),
-            spawn: Arc::new(Seams),
-            random: Arc::new(Seams),
-            corruption: Default::default(),
-            planted_bugs: self.plan.plants(),
-        };
+        let env = Env { clock: machine.clock.clone(), planted_bugs: self.plan.plants(), ..VirtualEnv::on(disk) };
         let Seat { nodes, .. } = self.seat;
         let founders = self.machines.iter().map(|machine| machine.id).filter(|id| id.0 <= nodes);
         let founders = founders.map(|id| self.seat.founder(id)).collect();
@@ -576,10 +571,9 @@ impl World {
                 keep_log_bytes_max: 1 << 20,
                 unsaved_bytes_max: 64 << 10,
                 unsaved_age_max: self.unsaved_age_max,
-                stored_bytes_per_age: GroupOptions::default().stored_bytes_per_age,
                 log_room_bytes_min: 96 << 10,
                 confirm_timeout: Duration::from_millis(200),
-                commit_news_delay: GroupOptions::default().commit_news_delay,
+                ..GroupOptions::default()
             },
             // Entries have to fit into the small segments.
             proposer: ProposerOptions {

@@ -8,7 +8,10 @@ use super::{Corpus, Target};
 use bytes::Bytes;
 use futures::FutureExt;
 use sojourn_storage::{
-    env::{Clock, Disk, Env, PlantedBugs, Random, Spawn, Work, simulated::SimulatedDisk},
+    env::{
+        Disk, Env, Random, Spawn, Work,
+        simulated::{ManualClock, SimulatedDisk, VirtualEnv},
+    },
     log::{Log, LogEntry, LogOptions},
 };
 use std::{io, mem, path::PathBuf, sync::Arc, time::Duration};
@@ -31,18 +34,8 @@ const FRAMES_MAX: usize = 6;
 
 const SEALED: u8 = 1;
 
-/// A machine on which no time passes. Outside of a runtime, the log's tasks do not run.
+/// A machine without randomness. Outside of a runtime, the log's tasks do not run.
 struct Machine;
-
-impl Clock for Machine {
-    fn wall_ms(&self) -> u64 {
-        0
-    }
-
-    fn boot(&self) -> Duration {
-        Duration::ZERO
-    }
-}
 
 impl Random for Machine {
     fn next_u64(&self) -> u64 {
@@ -63,16 +56,8 @@ impl Spawn for Machine {
 }
 
 async fn open(disk: &SimulatedDisk) -> io::Result<Log> {
-    let machine = Arc::new(Machine);
-    let (clock, spawn, random) = (machine.clone(), machine.clone(), machine);
-    let env = Env {
-        clock,
-        disk: Arc::new(disk.clone()),
-        spawn,
-        random,
-        corruption: Default::default(),
-        planted_bugs: PlantedBugs::default(),
-    };
+    let (clock, machine) = (Arc::new(ManualClock::default()), Arc::new(Machine));
+    let env = Env { clock, spawn: machine.clone(), random: machine, ..VirtualEnv::on(disk) };
     let options = LogOptions { segment_bytes: 128 << 10, log_bytes_max: 1 << 20, ..LogOptions::new("/log") };
     Log::open(&env, options, Arc::new(|_failure| {})).await.map_err(io::Error::other)
 }
