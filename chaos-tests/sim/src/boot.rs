@@ -1,6 +1,6 @@
 //! How a simulated machine's node comes up from its disk: founders as such, others by asking to be let in, as real ones do.
 
-use super::seat::{Joined, Seat};
+use super::{seat::Seat, world::Running};
 use sojourn_cluster::{
     host::NodeOptions,
     membership::{
@@ -21,13 +21,15 @@ use sojourn_storage::{
     log::{Log, LogOptions, OpenError},
 };
 use std::{io, path::Path, sync::Arc, time::Duration};
-use tokio::sync::mpsc;
 
 /// Where a node keeps its write-ahead log.
 pub const LOG_DIRECTORY: &str = "/data/log";
 
 /// A process ended by itself: which machine's, and which of its lives.
 pub type Death = (usize, u64);
+
+/// Reports the death of one life, so that its machine is started again.
+pub type ReportDeath = Arc<dyn Fn() + Send + Sync>;
 
 /// What a node is started with.
 pub(super) struct Parts {
@@ -37,8 +39,7 @@ pub(super) struct Parts {
     pub network: SimulatedNetwork,
     pub seat: Seat,
     pub life: Life,
-    pub death: Death,
-    pub deaths: mpsc::UnboundedSender<Death>,
+    pub report_death: ReportDeath,
 }
 
 /// Why a node did not start.
@@ -58,8 +59,8 @@ pub(super) enum NotStarted {
 const ASK_AGAIN_EVERY: Duration = Duration::from_millis(200);
 
 /// Opens the log, finds the way into the region, starts the node and joins it to the other regions.
-pub(super) async fn open(parts: Parts) -> Result<(RegionNode, Option<Joined>), NotStarted> {
-    let Parts { env, mut options, rpc, network, seat, life, death, deaths } = parts;
+pub(super) async fn open(parts: Parts) -> Result<Running, NotStarted> {
+    let Parts { env, mut options, rpc, network, seat, life, report_death } = parts;
     let times = if seat.abroad.as_ref().is_some_and(|abroad| abroad.has_large_log) { 8 } else { 1 };
     let log_options = LogOptions {
         segment_bytes: times * (256 << 10),
@@ -70,8 +71,7 @@ pub(super) async fn open(parts: Parts) -> Result<(RegionNode, Option<Joined>), N
     let dying = life.clone();
     let on_fatal = Arc::new(move |_| {
         dying.end();
-        // The world may be gone already.
-        let _gone = deaths.send(death);
+        report_death();
     });
     let log = Log::open(&env, log_options, on_fatal).await?;
     if !options.founder {
@@ -90,8 +90,8 @@ pub(super) async fn open(parts: Parts) -> Result<(RegionNode, Option<Joined>), N
     network.attach(options.node, Some(Arc::new(Living { life: life.clone(), receiver: rpc.receiver() })));
     let gate = options.has_neighbours.then(|| seat.gate(&env, options.node, &life, rpc.receiver())).flatten();
     let node = RegionNode::start(env, log, rpc, options).await?;
-    let joined = gate.and_then(|gate| seat.join(gate, &node));
-    Ok((node, joined))
+    let (control, migrations) = gate.and_then(|gate| seat.join(gate, &node)).unzip();
+    Ok(Running { life, node, control, migrations: migrations.flatten() })
 }
 
 /// Who a node is that did not found the region: from its data directory, or by joining through one member after the other.

@@ -1,6 +1,6 @@
 //! All that is known of a run: what clients asked and were told, what replicas applied, what was done to them.
 
-use super::{coverage::Coverage, trace::Trace, workload::Rename};
+use super::{boot::ReportDeath, coverage::Coverage, trace::Trace, workload::Rename};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use sojourn_consensus::{
@@ -288,7 +288,7 @@ pub struct Eyes {
     /// Which node.
     pub node: usize,
     /// Called when the node halts itself.
-    pub on_halt: Box<dyn Fn(&str) + Send + Sync>,
+    pub on_halt: ReportDeath,
 }
 
 impl Observer for Eyes {
@@ -331,6 +331,6 @@ impl Observer for Eyes {
 
     fn halted(&self, reason: &str) {
         self.ledger.violation("recovery", format!("node {} halted: {reason}", self.node));
-        (self.on_halt)(reason);
+        (self.on_halt)();
     }
 }

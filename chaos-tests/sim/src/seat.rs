@@ -110,14 +110,6 @@ impl Abroad {
     }
 }
 
-/// What a node has of the other regions, as long as it lives.
-pub struct Joined {
-    /// Its part in what all regions agree on.
-    pub control: Control,
-    /// Its part in a migration.
-    pub migrations: Option<Migrations>,
-}
-
 impl Seat {
     /// A region that is alone.
     pub fn alone(nodes: u64, shards: u32) -> Self {
@@ -184,8 +176,8 @@ impl Seat {
         Some(gate)
     }
 
-    /// Joins a node to the other regions, if there are some.
-    pub fn join(&self, gate: WorldConnector, node: &RegionNode) -> Option<Joined> {
+    /// Joins a node to the other regions, if there are some. Returns its parts in the control group and in a migration.
+    pub fn join(&self, gate: WorldConnector, node: &RegionNode) -> Option<(Control, Option<Migrations>)> {
         let abroad = self.abroad.as_ref()?;
         let (_, _, number) = node.host.identity();
         let directory =
@@ -194,7 +186,7 @@ impl Seat {
         let control = gate.control(node, &directory, abroad.founding);
         drop(tasks::spawn(gate.join(node.clone(), directory, control.clone(), enquiry)));
         let mover = abroad.old_stores.clone().map(|stores| SessionMover::with_stores(node.clone(), stores));
-        Some(Joined { control, migrations: mover.map(Migrations::start) })
+        Some((control, mover.map(Migrations::start)))
     }
 
     /// A node is down: nobody abroad reaches it.

@@ -1,13 +1,13 @@
 //! A region of simulated machines, alone or one of several: started, crashed and started again.
 
 use super::{
-    boot::{self, Death, NotStarted, Parts},
+    boot::{self, Death, Parts, ReportDeath},
     clock::{MachineClock, Suspended},
     coverage::Coverage,
     ledger::{Eyes, Ledger},
     plan::{PART_BYTES, Plan},
     scene::Scene,
-    seat::{Joined, Seat},
+    seat::Seat,
     zones,
 };
 use parking_lot::Mutex;
@@ -111,11 +111,8 @@ struct State {
     disk: SimulatedDisk,
     lives: u64,
     life: Option<Life>,
-    node: Option<RegionNode>,
-    /// What it has of other regions, as long as it runs.
-    joined: Option<Joined>,
-    /// Faults of the disk that had happened when the life began.
-    faults_before: u64,
+    /// `None` until the node of that life is up.
+    running: Option<Running>,
 }
 
 /// A node that serves.
@@ -207,7 +204,7 @@ impl World {
             let clock = MachineClock::new(drift_ppm, offset_ms, suspended.clone(), is_checked);
             let disk = SimulatedDisk::new(rng.random());
             let standing = if number <= seat.nodes { Standing::Invited } else { Standing::Spare };
-            let state = State { standing, disk, lives: 0, life: None, node: None, joined: None, faults_before: 0 };
+            let state = State { standing, disk, lives: 0, life: None, running: None };
             Arc::new(Machine { id: NodeId(number), clock: Arc::new(clock), state: Mutex::new(state) })
         });
         Self {
@@ -231,58 +228,48 @@ impl World {
     /// Switches a machine on, or starts its process again; does nothing while one runs.
     pub async fn start(&self, number: usize) {
         let machine = &self.machines[number];
-        let (life, disk) = {
+        let (life, disk, report_death) = {
             let mut state = machine.state.lock();
             if state.life.is_some() || state.standing != Standing::Invited {
                 return;
             }
             state.lives += 1;
-            let death = (number, state.lives);
-            let deaths = self.deaths.clone();
+            let (death, deaths) = ((number, state.lives), self.deaths.clone());
             // The world may be gone already.
-            let on_halt = Box::new(move |_: &str| deaths.send(death).unwrap_or(()));
-            let life = Life::new(Arc::new(Eyes { ledger: self.ledger.clone(), node: number, on_halt }));
+            let report_death: ReportDeath = Arc::new(move || deaths.send(death).unwrap_or(()));
+            let eyes = Eyes { ledger: self.ledger.clone(), node: number, on_halt: report_death.clone() };
+            let life = Life::new(Arc::new(eyes));
             state.life = Some(life.clone());
             state.disk = state.disk.reopen();
-            state.faults_before = faults(&state.disk);
-            (life, state.disk.clone())
+            (life, state.disk.clone(), report_death)
         };
+        let faults_before = faults(&disk);
         machine.clock.node_starts();
         self.observe_clocks();
         self.ledger.starts(number);
-        let started = life.spawn(boot::open(self.parts(number, &life, &disk))).await;
+        let started = life.spawn(boot::open(self.parts(number, &life, &disk, report_death.clone()))).await;
         if life.has_ended() {
             return;
         }
         match started {
-            Ok(Ok((node, joined))) => {
-                drop(life.spawn(self.watch(number, node.clone())));
-                {
-                    let mut state = machine.state.lock();
-                    (state.node, state.joined) = (Some(node), joined);
-                }
+            Ok(Ok(running)) => {
+                drop(life.spawn(self.watch(number, running.node.clone(), report_death)));
+                machine.state.lock().running = Some(running);
                 machine.clock.node_is_up();
                 self.ledger.note(format_args!("node {number} is up"));
             }
-            Ok(Err(error)) => self.on_not_started(number, &error),
+            Ok(Err(error)) => {
+                self.ledger.note(format_args!("node {number} did not start: {error}"));
+                // A start may fail only for what was done to the disk in the meantime.
+                if faults(&self.disk(number)) > faults_before {
+                    self.ledger.count("starts failed by the disk");
+                } else {
+                    self.ledger.violation("recovery", format!("node {number} refuses to start: {error}"));
+                }
+                report_death();
+            }
             Err(error) => self.ledger.violation("recovery", format!("node {number} died at its start: {error}")),
         }
-    }
-
-    /// A start may fail only for what was done to the disk in the meantime.
-    fn on_not_started(&self, number: usize, error: &NotStarted) {
-        let (excused, death) = {
-            let state = self.machines[number].state.lock();
-            (faults(&state.disk) > state.faults_before, (number, state.lives))
-        };
-        self.ledger.note(format_args!("node {number} did not start: {error}"));
-        if excused {
-            self.ledger.count("starts failed by the disk");
-        } else {
-            self.ledger.violation("recovery", format!("node {number} refuses to start: {error}"));
-        }
-        // Nobody restarts what nobody watches any more.
-        let _gone = self.deaths.send(death);
     }
 
     /// Ends a node. Returns whether one ran.
@@ -293,13 +280,13 @@ impl World {
         self.network.attach(machine.id, None);
         self.seat.leave(machine.id);
         life.end();
-        let node = (state.node.take(), state.joined.take());
+        let running = state.running.take();
         state.disk = match how {
             End::Process => state.disk.kill(),
             End::Power => state.disk.crash(),
         };
         drop(state);
-        drop(node);
+        drop(running);
         machine.clock.node_ends();
         let now = self.ledger.now();
         self.ledger.with(|book| book.ends.push(now));
@@ -315,9 +302,8 @@ impl World {
     }
 
     /// Ends the process of a node that says it cannot go on, as `sojourn serve` does.
-    fn watch(&self, number: usize, node: RegionNode) -> impl Future<Output = ()> + Send + use<> {
-        let (machine, ledger, deaths) = (self.machines[number].clone(), self.ledger.clone(), self.deaths.clone());
-        let death = (number, machine.state.lock().lives);
+    fn watch(&self, number: usize, node: RegionNode, report_death: ReportDeath) -> impl Future<Output = ()> + use<> {
+        let (machine, ledger) = (self.machines[number].clone(), self.ledger.clone());
         async move {
             match node.ended().await {
                 Ended::Removed => {
@@ -327,8 +313,7 @@ impl World {
                 Ended::Disk(_) => {}
                 Ended::Refused(refusal) => ledger.violation("membership", format!("node {number} ends: {refusal}")),
             }
-            // Nobody restarts what nobody watches any more.
-            let _gone = deaths.send(death);
+            report_death();
         }
     }
 
@@ -403,10 +388,7 @@ impl World {
 
     /// The node of a machine, if it is up.
     pub fn running(&self, number: usize) -> Option<Running> {
-        let state = self.machines[number].state.lock();
-        let control = state.joined.as_ref().map(|joined| joined.control.clone());
-        let migrations = state.joined.as_ref().and_then(|joined| joined.migrations.clone());
-        Some(Running { life: state.life.clone()?, node: state.node.clone()?, control, migrations })
+        self.machines[number].state.lock().running.clone()
     }
 
     /// The node of some machine, if the one that is chosen is up.
@@ -530,7 +512,7 @@ impl World {
         }
     }
 
-    fn parts(&self, number: usize, life: &Life, disk: &SimulatedDisk) -> Parts {
+    fn parts(&self, number: usize, life: &Life, disk: &SimulatedDisk, report_death: ReportDeath) -> Parts {
         let machine = &self.machines[number];
         let env = Env { clock: machine.clock.clone(), planted_bugs: self.plan.plants(), ..VirtualEnv::on(disk) };
         let Seat { nodes, .. } = self.seat;
@@ -601,10 +583,8 @@ impl World {
             proposer.entries_in_flight_max = RUSH_ENTRIES;
             (proposer.commands_pipelined_min, proposer.commands_per_entry_max) = (1, 1);
         }
-        let state = machine.state.lock();
-        let death = (number, state.lives);
-        let (network, seat, deaths) = (self.network.clone(), self.seat.clone(), self.deaths.clone());
-        Parts { env, options, rpc, network, seat, life: life.clone(), death, deaths }
+        let (network, seat) = (self.network.clone(), self.seat.clone());
+        Parts { env, options, rpc, network, seat, life: life.clone(), report_death }
     }
 }
 
