@@ -180,7 +180,7 @@ impl Client {
 fn node(world: &World, home: Option<usize>, rng: &mut StdRng) -> usize {
     let nodes = world.machines.len();
     let node = home.filter(|_| rng.random_ratio(2, 3)).unwrap_or_else(|| rng.random_range(0..nodes));
-    if world.is_reserved(node) { (node + 1) % nodes } else { node }
+    if *world.reserved.lock() == Some(node) { (node + 1) % nodes } else { node }
 }
 
 fn send(world: &World, home: Option<usize>, commands: &[Command], rng: &mut StdRng) -> Attempt {

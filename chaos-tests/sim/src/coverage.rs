@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 /// How often each thing happened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage {
-    events: BTreeMap<String, u64>,
-    exemptions: BTreeMap<Exemption, u64>,
+    pub(crate) events: BTreeMap<String, u64>,
+    pub(crate) exemptions: BTreeMap<Exemption, u64>,
 }
 
 impl Coverage {
@@ -26,24 +26,14 @@ impl Coverage {
         *self.exemptions.entry(exemption).or_default() += 1;
     }
 
-    /// The exemptions that applied, and how often.
-    pub(crate) fn exemptions(&self) -> impl Iterator<Item = (Exemption, u64)> {
-        self.exemptions.iter().map(|(exemption, uses)| (*exemption, *uses))
-    }
-
     /// Takes in what another run reached.
     pub fn merge(&mut self, other: &Self) {
         other.events.iter().for_each(|(what, times)| self.add(what.clone(), *times));
-        other.exemptions().for_each(|(exemption, uses)| *self.exemptions.entry(exemption).or_default() += uses);
+        other.exemptions.iter().for_each(|(exemption, uses)| *self.exemptions.entry(*exemption).or_default() += uses);
     }
 
     /// How often `what` happened.
     pub fn times(&self, what: &str) -> u64 {
         self.events.get(what).copied().unwrap_or(0)
-    }
-
-    /// Everything, in order.
-    pub fn iter(&self) -> impl Iterator<Item = (&str, u64)> {
-        self.events.iter().map(|(what, times)| (what.as_str(), *times))
     }
 }

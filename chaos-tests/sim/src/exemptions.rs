@@ -70,7 +70,7 @@ impl Usage {
     /// Adds one run.
     pub fn add(&mut self, run: &Coverage) {
         self.runs += 1;
-        run.exemptions().for_each(|(exemption, uses)| self.uses.entry(exemption).or_default().push(uses));
+        run.exemptions.iter().for_each(|(&exemption, &uses)| self.uses.entry(exemption).or_default().push(uses));
     }
 
     /// # Errors

@@ -271,7 +271,7 @@ pub(super) fn one(args: &SimArgs, plan: Plan) -> anyhow::Result<Report> {
 
 #[allow(clippy::print_stdout)]
 fn summarize(coverage: &Coverage, runs: u64, virtual_time: Duration, took: Duration) {
-    for (what, times) in coverage.iter() {
+    for (what, times) in &coverage.events {
         println!("{times:>9}  {what}");
     }
     let (hours, seconds) = (virtual_time.as_secs_f64() / 3_600.0, took.as_secs_f64());

@@ -74,9 +74,9 @@ pub struct World {
     /// What clients have under way, where a scene needs a moment in which there is nothing.
     under_way: Arc<RwLock<()>>,
     /// A machine that clients leave alone.
-    reserved: Mutex<Option<usize>>,
+    pub reserved: Mutex<Option<usize>>,
     /// Whether nodes start without the other regions in their configuration.
-    is_alone: Mutex<bool>,
+    pub is_alone: Mutex<bool>,
     shards_seen: Mutex<u32>,
     snapshot_entries: u64,
     unsaved_age_max: Duration,
@@ -341,11 +341,6 @@ impl World {
         self.end(number, End::Power);
     }
 
-    /// Sets whether the nodes that start from now on form a single-region cluster.
-    pub fn set_alone(&self, is_alone: bool) {
-        *self.is_alone.lock() = is_alone;
-    }
-
     /// Whether a machine may run.
     pub fn standing(&self, number: usize) -> Standing {
         self.machines[number].state.lock().standing
@@ -428,16 +423,6 @@ impl World {
     /// Waits until clients have nothing under way, and keeps them from beginning anything.
     pub async fn quiet(&self) -> RwLockWriteGuard<'_, ()> {
         self.under_way.write().await
-    }
-
-    /// Has clients leave a machine alone from now on, or none.
-    pub fn reserve(&self, number: Option<usize>) {
-        *self.reserved.lock() = number;
-    }
-
-    /// Whether clients leave a machine alone.
-    pub fn is_reserved(&self, number: usize) -> bool {
-        *self.reserved.lock() == Some(number)
     }
 
     /// A machine that leads a shard, as its node believes.

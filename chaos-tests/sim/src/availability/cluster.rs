@@ -144,13 +144,13 @@ impl Cluster {
     /// Runs the first region alone and changes a setting there. Then restarts it with the others in its configuration.
     async fn grow(&self, rng: &mut StdRng) {
         let first = &self.regions[0];
-        first.set_alone(true);
+        *first.is_alone.lock() = true;
         faults::switch_on(first, 50, rng);
         while self.raise_size_warning().await.is_none() {
             sleep(seconds(1)).await;
         }
         first.end_all(End::Process);
-        first.set_alone(false);
+        *first.is_alone.lock() = false;
         self.regions.iter().for_each(|region| faults::switch_on(region, 50, rng));
     }
 

@@ -66,7 +66,7 @@ pub struct Audit {
     /// The latest state that any node has known, and since when its rule holds.
     latest: Mutex<Option<(Arc<ControlState>, Duration)>>,
     /// When and where each thing was found first, by the beginning of the rule and the region.
-    found: Mutex<BTreeMap<(Duration, RegionId, Find), Place>>,
+    pub found: Mutex<BTreeMap<(Duration, RegionId, Find), Place>>,
 }
 
 /// Something that a region had after the world had said that the sessions stay.
@@ -90,11 +90,6 @@ pub struct Place {
 }
 
 impl Audit {
-    /// All that was found, each with the beginning of its rule and the region.
-    pub fn found(&self) -> BTreeMap<(Duration, RegionId, Find), Place> {
-        self.found.lock().clone()
-    }
-
     /// Whether the sessions stay, by the latest state that any node has known.
     pub fn stays(&self) -> bool {
         self.latest.lock().as_ref().is_some_and(|(world, _)| stays(world))

@@ -4,7 +4,7 @@ use super::reference::Rank;
 use crate::ledger::{Ledger, Tick, Told};
 use parking_lot::Mutex;
 use sojourn_core::{Command, Key, Stamp, Token, View};
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 /// A moment in the one order of all that clients do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,28 +56,23 @@ pub enum Asked {
     },
 }
 
-/// What scenes have to find in the end, whoever was lost meanwhile.
-#[derive(Clone, Default)]
-pub struct Promises {
-    /// The deadline that a session's user was told last, and what it belongs to.
-    pub deadlines: Vec<(Key, Rank, Stamp)>,
-    /// Values that were written and acknowledged, and that nobody replaced who knew of them.
-    pub values: Vec<(Key, Box<[u8]>)>,
-}
-
-/// All of it. Cheap to clone.
-#[derive(Clone)]
+/// All of it.
 pub struct History {
     /// Events beside, coverage and violations.
     pub ledger: Ledger,
-    calls: Arc<Mutex<Vec<Call>>>,
-    promises: Arc<Mutex<Promises>>,
+    /// In the order in which they were made.
+    pub calls: Mutex<Vec<Call>>,
+    /// The deadline that the user of a scene's session was told last, and what it belongs to.
+    pub deadlines: Mutex<Vec<(Key, Rank, Stamp)>>,
+    /// Values of scenes that were written and acknowledged, and that nobody replaced who knew of them.
+    pub values: Mutex<Vec<(Key, Box<[u8]>)>>,
 }
 
 impl History {
     /// A history that begins now.
     pub fn new(print: bool) -> Self {
-        Self { ledger: Ledger::new(print, "world".to_owned()), calls: Arc::default(), promises: Arc::default() }
+        let ledger = Ledger::new(print, "world".to_owned());
+        Self { ledger, calls: Mutex::default(), deadlines: Mutex::default(), values: Mutex::default() }
     }
 
     /// Notes an event.
@@ -122,21 +117,6 @@ impl History {
     /// A user was told when a session ends.
     pub fn promised(&self, key: Key, rank: Rank, deadline: Stamp) {
         self.ledger.note(format_args!("the user of {key:?} was told {deadline}"));
-        self.promises.lock().deadlines.push((key, rank, deadline));
-    }
-
-    /// Somebody was told that this value is written.
-    pub fn kept(&self, key: Key, value: Box<[u8]>) {
-        self.promises.lock().values.push((key, value));
-    }
-
-    /// What was promised.
-    pub fn promises(&self) -> Promises {
-        self.promises.lock().clone()
-    }
-
-    /// All calls, in the order in which they were made.
-    pub fn calls(&self) -> Vec<Call> {
-        self.calls.lock().clone()
+        self.deadlines.lock().push((key, rank, deadline));
     }
 }

@@ -52,10 +52,7 @@ use sojourn_core::{NodeId, change_feed::FeedBounds, control::FailoverMode};
 use sojourn_storage::env::tasks;
 use std::{
     collections::BTreeMap,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
 use tokio::sync::watch;
@@ -146,11 +143,6 @@ impl Regions {
             lease_ms: founding.lease_ms,
             person_waits: AtomicBool::new(false),
         }
-    }
-
-    /// Keeps the person from deciding, or lets them again.
-    fn person_waits(&self, waits: bool) {
-        self.person_waits.store(waits, Ordering::Relaxed);
     }
 
     /// Suspends all machines of all regions for a while, with the processes that run on them.

@@ -186,7 +186,7 @@ pub fn replay(regions: &Regions) -> Result<Reference, String> {
     }
     reference.histories.values_mut().for_each(|history| history.sort_by_key(Change::rank));
     reference.requests.values_mut().for_each(|all| all.sort_by_key(|applied| applied.at));
-    for call in regions.history.calls() {
+    for call in &*regions.history.calls.lock() {
         if let (Asked::Write { command, .. }, Some(ended)) = (&call.asked, call.ended) {
             reference.replies.insert((command.request.origin, command.request.sequence), ended.at);
         }

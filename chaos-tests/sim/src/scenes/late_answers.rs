@@ -35,7 +35,7 @@ async fn depose(player: &mut Player, number: u64, key: &Key, leader: usize) {
         }
     };
     // Reads are confirmed one batch after the other. Those of clients would hold up the one that matters.
-    world.reserve(Some(leader));
+    *world.reserved.lock() = Some(leader);
     tokio::time::sleep(READ_WITHIN).await;
     hush(true, &others, true);
     // One entry is under way: the others have it, and their answers wait.
@@ -63,7 +63,7 @@ async fn depose(player: &mut Player, number: u64, key: &Key, leader: usize) {
     }
     hush(true, &others, false);
     hush(false, &others, false);
-    world.reserve(None);
+    *world.reserved.lock() = None;
     let _panicked = writing.await;
 }
 

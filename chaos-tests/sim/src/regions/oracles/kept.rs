@@ -5,11 +5,9 @@ use sojourn_core::{Fields, state::Conflict};
 
 /// Looks for each value that nobody has replaced.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
-    let promises = evidence.regions.history.promises();
-
     let states = || evidence.reference.shards.values();
     let conflicts: Vec<Conflict> = evidence.reference.conflicts().collect();
-    for (key, value) in &promises.values {
+    for (key, value) in &*evidence.regions.history.values.lock() {
         let is_current = states().any(|state| fields(state, key).is_some_and(|fields| has(&fields, value)));
         let mut entries = conflicts.iter().filter(|conflict| conflict.key == *key);
         let is_in = |fields: &Option<Fields>| fields.as_ref().is_some_and(|fields| has(fields, value));

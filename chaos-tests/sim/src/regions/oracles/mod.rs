@@ -302,7 +302,7 @@ pub fn audit(regions: &Regions) -> Findings {
     };
     let sessions = regions.catalog.all().into_iter().map(|session| (session.key.clone(), session)).collect();
     let records = regions.all.iter().map(|world| settling::records(world)).collect();
-    let evidence = Evidence { regions, calls: regions.history.calls(), reference, records, sessions };
+    let evidence = Evidence { regions, calls: regions.history.calls.lock().clone(), reference, records, sessions };
     let mut findings = Findings::default();
     for (oracle, check) in ALL {
         findings.oracle = oracle;

@@ -32,7 +32,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     let (journaled, refused) = (journaled(evidence), sessions_by_request(evidence));
     let early = logged_before_creation(evidence);
     let mut broken = BTreeMap::new();
-    for ((since, region, find), Place { at, node, file }) in evidence.regions.audit.found() {
+    for ((since, region, find), Place { at, node, file }) in evidence.regions.audit.found.lock().clone() {
         let (key, until) = match &find {
             Find::Session(key, _) => (key, at),
             Find::Mark(mark) => match sessions.get(mark) {

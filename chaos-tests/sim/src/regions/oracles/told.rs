@@ -8,7 +8,7 @@ const CLOCKS_APART_MS: Stamp = 1_100;
 
 /// Looks for sessions that expired early.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
-    for (key, rank, deadline) in evidence.regions.history.promises().deadlines {
+    for (key, rank, deadline) in evidence.regions.history.deadlines.lock().clone() {
         let history = evidence.reference.history(&key).iter();
         let mut later = history.filter(|change| change.rank() > rank);
         if let Some(change) = later.next()

@@ -55,7 +55,7 @@ pub async fn play(mut player: Player) {
 async fn acknowledge(player: &mut Player, through: &[usize], key: &Key, what: &str, within: Duration) {
     let value = format!("{what} {key:?} {}", player.sequence).into_bytes();
     if let Some(Outcome::Done) = player.write(through, key, &set(&value, Expiry::Never), within).await {
-        player.regions.history.kept(key.clone(), value.into());
+        player.regions.history.values.lock().push((key.clone(), value.into()));
     }
 }
 

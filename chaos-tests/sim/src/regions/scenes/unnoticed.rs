@@ -13,7 +13,7 @@ use futures::future::join_all;
 use rand::RngExt;
 use sojourn_cluster::backend::{Backend, Read};
 use sojourn_core::{Answer, Expiry, Key, Outcome};
-use std::time::Duration;
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 use tokio::time::{Instant, sleep};
 
 /// For how long a cut link may have a region refuse its users.
@@ -58,10 +58,10 @@ pub async fn cut_one_link(mut player: Player) {
 pub async fn fail_back(mut player: Player) {
     let keys = sessions(&mut player).await;
     let (home, regions) = (player.any(), player.regions.clone());
-    regions.person_waits(true);
+    regions.person_waits.store(true, Relaxed);
     let replaced = tokio::time::timeout(CHANGED_HANDS_WITHIN, replace(&mut player, home)).await;
     sleep(SETTLED_AFTER).await;
-    regions.person_waits(false);
+    regions.person_waits.store(false, Relaxed);
     let given_back = async {
         let end = Instant::now() + CHANGED_HANDS_WITHIN;
         until(20, || acting(&player, home) == Some(home) || Instant::now() >= end).await;
