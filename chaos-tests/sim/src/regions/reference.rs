@@ -10,6 +10,7 @@ use super::{
     history::Asked,
 };
 use crate::{
+    coverage::Coverage,
     ledger::{Book, Seen},
     world::World,
 };
@@ -148,10 +149,8 @@ pub struct Reference {
     pub promised: BTreeMap<(RegionId, RegionId, u32), Duration>,
     /// Who acted for whom.
     pub hands: Hands,
-    /// Pieces of streams that were taken in, and those that were not since they did not follow.
-    pub pieces: (u64, u64),
-    /// Pieces with edits of large sessions, and those that were refused because an edit did not fit.
-    pub edits: (u64, u64),
+    /// How many pieces of streams, edits of large sessions and sweeps of tombstones the logs have.
+    pub coverage: Coverage,
     /// When each region first received a record of each key from another one.
     pub arrivals: BTreeMap<(usize, Key), Duration>,
     /// Which regions received each version of a session from another one, and when.
@@ -164,8 +163,6 @@ pub struct Reference {
     pub replaced: BTreeMap<(usize, Key, Rank), Stamp>,
     /// Every conflict log entry that any region ever had, with that region and the entry's deadline.
     pub logged_conflicts: Vec<(usize, Stamp, Conflict)>,
-    /// How often shards were told which tombstones are known everywhere.
-    pub sweeps: u64,
     /// The place of each session after the last change that its shard saw of it.
     last: BTreeMap<(usize, ShardId, Key), Rank>,
 }
@@ -219,7 +216,8 @@ impl Reference {
             let base = state.record(key).map(|record| rank_of(&record));
             let found = base.map(|(incarnation, _)| incarnation);
             let acting = state.acts_for(home).map(|epoch| by(home, epoch));
-            self.sweeps += u64::from(matches!(op, Op::Swept { known } if *known != Collectable::default()));
+            let is_sweep = matches!(op, Op::Swept { known } if *known != Collectable::default());
+            self.coverage.add("sweeps that shards have logged", is_sweep.into());
             let (mut effects, mut dropping) = (Vec::new(), Vec::new());
             if let Some(done) = done {
                 done.apply(stamp, command.clone(), &mut dropping);
@@ -248,7 +246,7 @@ impl Reference {
                 let brought = state.records(None).filter(|(key, _)| key.slot() == *slot);
                 self.last.extend(brought.map(|(key, record)| ((region, shard, key.clone()), rank_of(&record))));
             }
-            if matches!(op, Op::Absorb { .. }) {
+            if let Op::Absorb { absorbed } = op {
                 for Effect { key, record, .. } in &effects {
                     self.received.entry((key.clone(), rank_of(record))).or_default().push((id, seen.at));
                     let first = self.arrivals.entry((region, key.clone())).or_insert(seen.at);
@@ -261,16 +259,12 @@ impl Reference {
                         matches!(record.life.get(), Life::Dead { at, .. } if record.absolute_deadline <= at);
                     Dropped { region, key: key.clone(), incarnation: record.incarnation, is_overdue, at: seen.at }
                 }));
-                if matches!(op, Op::Absorb { absorbed } if absorbed.piece.edits().next().is_some()) {
-                    let (applied, refused) = &mut self.edits;
-                    *if matches!(outcome, Outcome::Refused(Refusal::MissingBase { .. })) {
-                        refused
-                    } else {
-                        applied
-                    } += 1;
-                }
-                let (taken, left) = &mut self.pieces;
-                *if outcome == Outcome::Nothing { left } else { taken } += 1;
+                let has_edits = absorbed.piece.edits().next().is_some();
+                let lacks_base = matches!(outcome, Outcome::Refused(Refusal::MissingBase { .. }));
+                self.coverage.add("pieces with edits", u64::from(has_edits && !lacks_base));
+                self.coverage.add("edits without their base", u64::from(has_edits && lacks_base));
+                self.coverage.add("pieces of streams taken in", u64::from(outcome != Outcome::Nothing));
+                self.coverage.add("pieces that did not follow", u64::from(outcome == Outcome::Nothing));
                 continue;
             }
             let is_change = !matches!(op, Op::AnnounceMove { .. });

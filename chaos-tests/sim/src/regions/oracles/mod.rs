@@ -309,11 +309,6 @@ pub fn audit(regions: &Regions) -> Findings {
         check(&evidence, &mut findings);
     }
     story::print(regions, &findings.found);
-    let (taken, left) = evidence.reference.pieces;
-    findings.coverage.add("sweeps that shards have logged", evidence.reference.sweeps);
-    findings.coverage.add("pieces of streams taken in", taken);
-    findings.coverage.add("pieces that did not follow", left);
-    findings.coverage.add("pieces with edits", evidence.reference.edits.0);
-    findings.coverage.add("edits without their base", evidence.reference.edits.1);
+    findings.coverage.merge(&evidence.reference.coverage);
     findings
 }
