@@ -180,8 +180,7 @@ impl Child {
     pub(crate) fn stop_with(&mut self, signal: Signal, timeout: Duration) -> anyhow::Result<()> {
         let ended = pidfd_open(Pid::from_child(&self.process), PidfdFlags::empty())?;
         self.signal(signal)?;
-        let timeout = Timespec { tv_sec: i64::try_from(timeout.as_secs())?, tv_nsec: timeout.subsec_nanos().into() };
-        if poll(&mut [PollFd::new(&ended, PollFlags::IN)], Some(&timeout))? == 0 {
+        if poll(&mut [PollFd::new(&ended, PollFlags::IN)], Some(&Timespec::try_from(timeout)?))? == 0 {
             bail!("{} does not end when asked to:\n{}", self.name(), self.tail());
         }
         let status = self.process.wait()?;

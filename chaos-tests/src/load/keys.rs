@@ -8,13 +8,10 @@ pub const KEY_BYTES: usize = 37;
 
 /// The key of session `number`.
 pub fn key_of(number: u64) -> [u8; KEY_BYTES] {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
     let mut key = [0; KEY_BYTES];
     key[..5].copy_from_slice(b"sess:");
     let bits = (u128::from(scatter(number)) << 64) | u128::from(scatter(!number));
-    for (position, digit) in key[5..].iter_mut().enumerate() {
-        *digit = DIGITS[(bits >> (124 - 4 * position)) as usize & 15];
-    }
+    hex::encode_to_slice(bits.to_be_bytes(), &mut key[5..]).expect("two digits for each byte");
     key
 }
 

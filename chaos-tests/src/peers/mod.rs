@@ -198,9 +198,8 @@ impl Running {
     /// # Errors
     /// One of them ended.
     pub fn usage(&self) -> anyhow::Result<Usage> {
-        let usages: Result<Vec<_>, _> = self.processes().into_iter().map(Child::usage).collect();
-        let usages = usages.with_context(|| format!("a server of {} ended:\n{}", self.store.name(), self.tails()))?;
-        Ok(usages.into_iter().sum())
+        let usage: Result<Usage, _> = self.processes().into_iter().map(Child::usage).sum();
+        usage.with_context(|| format!("a server of {} ended:\n{}", self.store.name(), self.tails()))
     }
 
     /// Starts a server that was killed again, with its data, and waits until all of them are ready.

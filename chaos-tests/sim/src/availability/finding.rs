@@ -45,12 +45,10 @@ pub enum Symptom<'a> {
 impl fmt::Display for Symptom<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Unserved(request, exposure) => write!(
-                f,
-                "{} {:?} ({exposure:?})",
-                if request.error.is_some() { "failed" } else { "slow" },
-                request.operation
-            ),
+            Self::Unserved(request, exposure) => {
+                let how = if request.error.is_some() { "failed" } else { "slow" };
+                write!(f, "{how} {:?} ({exposure:?})", request.operation)
+            }
             Self::WrongStatus(state) => write!(f, "WrongStatus({state:?})"),
             other => write!(f, "{other:?}"),
         }

@@ -10,7 +10,7 @@ use crate::{
     reference::Shard,
     workload::{MARK, Nature},
 };
-use sojourn_core::{Answer, Body, Fields, Key, Life, Op, Outcome, Record, command::MoveStep};
+use sojourn_core::{Answer, Fields, Key, Life, Op, Outcome, Record, command::MoveStep};
 use std::collections::{BTreeMap, BTreeSet};
 
 type Mark = Box<[u8]>;
@@ -133,14 +133,11 @@ fn is_taken(shard: &Shard, key: &Key, first: usize, last: usize) -> bool {
 }
 
 fn record(shard: &Shard, key: &Key, state: usize) -> Option<Record> {
-    shard.records(key, state, state).pop().and_then(|(_, record)| record).map(|record| Record::clone(&record))
+    shard.records(key, state, state).pop()?.1.as_deref().cloned()
 }
 
 fn fields_of(record: &Record) -> Option<&Fields> {
-    match &record.body {
-        Body::Hot(fields) if record.life == Life::Live => Some(fields),
-        Body::Hot(_) | Body::Cold { .. } => None,
-    }
+    record.fields().filter(|_| record.life == Life::Live)
 }
 
 fn mark_of(record: &Record) -> Option<Mark> {

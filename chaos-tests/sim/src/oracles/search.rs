@@ -14,7 +14,7 @@ use crate::{
 use sojourn_core::{Answer, Command, Incarnation, Key, Outcome, Query, Refusal, RegionId, Request, State, View};
 use std::{
     collections::HashSet,
-    hash::{DefaultHasher, Hash, Hasher},
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
 };
 
 /// Steps of one search before it gives up.
@@ -131,7 +131,7 @@ impl<'a> Search<'a> {
             }
             let Some(after) = step(state, &self.operations[chosen]) else { continue };
             self.done[chosen] = true;
-            if self.tried.insert((fingerprint(&self.done), state_hash(&after))) {
+            if self.tried.insert(fingerprint(&self.done, &after)) {
                 let next = self.candidates();
                 path.push((after, next, Some(chosen)));
             } else {
@@ -152,20 +152,10 @@ impl<'a> Search<'a> {
     }
 }
 
-fn fingerprint(done: &[bool]) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    done.hash(&mut hasher);
-    hasher.finish()
-}
-
-fn state_hash(state: &State) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    for (key, record) in state.records(None) {
-        Hash::hash(&key, &mut hasher);
-        format!("{record:?}").hash(&mut hasher);
-    }
-    format!("{:?}", state.meta().sequences).hash(&mut hasher);
-    hasher.finish()
+fn fingerprint(done: &[bool], state: &State) -> (u64, u64) {
+    let hasher = BuildHasherDefault::<DefaultHasher>::new();
+    let records = Vec::from_iter(state.records(None).map(|(key, record)| (key, format!("{record:?}"))));
+    (hasher.hash_one(done), hasher.hash_one((records, format!("{:?}", state.meta().sequences))))
 }
 
 /// The state after an operation, if it may answer what was told.

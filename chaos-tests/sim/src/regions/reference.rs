@@ -391,10 +391,7 @@ fn as_done(world: &World) -> Option<State> {
 
 /// The fields of a session.
 pub fn fields(state: &State, key: &Key) -> Option<Fields> {
-    match &state.record(key)?.body {
-        Body::Hot(fields) => Some(fields.clone()),
-        Body::Cold { .. } => None,
-    }
+    state.record(key)?.fields().cloned()
 }
 
 fn rank_of(record: &Record) -> Rank {

@@ -11,7 +11,7 @@ use crate::{
     },
 };
 use redis::Value as Reply;
-use sojourn_core::{Body, Key};
+use sojourn_core::Key;
 use std::time::Duration;
 
 /// A departure from the behaviour of one Redis. A `value` of `None` is a missing key.
@@ -152,6 +152,5 @@ fn fork(change: &Change, from: Duration, until: Duration) -> Option<Anomaly> {
 }
 
 fn value(change: &Change) -> Option<i64> {
-    let Body::Hot(fields) = &change.record.body else { return None };
-    std::str::from_utf8(fields.get(b"")?).ok()?.parse().ok().filter(|_| change.lives())
+    std::str::from_utf8(change.record.fields()?.get(b"")?).ok()?.parse().ok().filter(|_| change.lives())
 }
