@@ -10,53 +10,35 @@ use std::{
 /// Nine idle nodes of a test build take most of a core, and the tests' own clients need the rest.
 const NODES_PER_CORE: usize = 6;
 
-static BUDGET: LazyLock<Budget> =
-    LazyLock::new(|| Budget::new(NODES_PER_CORE * available_parallelism().map_or(1, usize::from)));
+static CAPACITY: LazyLock<usize> = LazyLock::new(|| NODES_PER_CORE * available_parallelism().map_or(1, usize::from));
+static QUEUE: LazyLock<Mutex<Queue>> = LazyLock::new(Mutex::default);
+static RELEASED: Condvar = Condvar::new();
 
 /// Blocks until `nodes` more nodes may run. The kit's clusters call this themselves.
 ///
 /// A thread that already has a reservation never waits, so a test must start all its clusters on one thread.
 pub fn reserve(nodes: usize) -> Reservation {
-    BUDGET.reserve(nodes)
+    let mut queue = QUEUE.lock();
+    let ticket = queue.push(thread::current().id(), nodes);
+    RELEASED.wait_while(&mut queue, |queue| !queue.admits(ticket, *CAPACITY));
+    Reservation { ticket }
 }
 
 /// Blocks until no other test runs a node: for tests that saturate the CPU, measure, or use fixed ports.
 pub fn reserve_all() -> Reservation {
-    BUDGET.reserve(BUDGET.capacity)
+    reserve(*CAPACITY)
 }
 
 /// A part of the budget, which is returned when this is dropped.
 #[must_use]
 pub struct Reservation {
-    budget: &'static Budget,
     ticket: u64,
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        self.budget.queue.lock().remove(self.ticket);
-        self.budget.released.notify_all();
-    }
-}
-
-struct Budget {
-    capacity: usize,
-    queue: Mutex<Queue>,
-    released: Condvar,
-}
-
-impl Budget {
-    fn new(capacity: usize) -> Self {
-        Self { capacity, queue: Mutex::default(), released: Condvar::new() }
-    }
-
-    fn reserve(&'static self, nodes: usize) -> Reservation {
-        let mut queue = self.queue.lock();
-        let ticket = queue.push(thread::current().id(), nodes);
-        while !queue.admits(ticket, self.capacity) {
-            self.released.wait(&mut queue);
-        }
-        Reservation { budget: self, ticket }
+        QUEUE.lock().remove(self.ticket);
+        RELEASED.notify_all();
     }
 }
 
