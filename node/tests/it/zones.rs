@@ -46,7 +46,7 @@ fn an_upgraded_region_takes_zones_once_finalized_and_repairs_itself() -> anyhow:
         let region = &mut cluster.regions_mut()[0];
         region.shut_down(position)?;
         region.set_program(position, crate::program().as_ref());
-        region.set_zone(position, zone);
+        region.configure(position, "node.zone", zone);
         region.start_node(position)?;
         region.wait_ready()?;
     }

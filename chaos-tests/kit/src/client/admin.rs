@@ -60,14 +60,10 @@ pub fn region(http: SocketAddr, name: &str) -> anyhow::Result<RegionStatus> {
     regions.find(|region| region.region == name).with_context(|| format!("region {name} is not known yet"))
 }
 
-/// The body of a request that changes these settings of a namespace.
-pub fn change(settings: &[(&str, &str)]) -> String {
-    serde_json::json!({ "settings": settings.iter().copied().collect::<BTreeMap<_, _>>() }).to_string()
-}
-
 /// Changes settings of the default namespace, and waits until all of these nodes know. Fails if the first one refuses for good.
 pub fn set_settings(nodes: &[Node], settings: &[(&str, &str)]) -> anyhow::Result<()> {
-    request("PATCH", DEFAULT_NAMESPACE, &change(settings)).until_done(nodes[0].http, AGREED_MAX)?;
+    let change = serde_json::json!({ "settings": BTreeMap::from_iter(settings.iter().copied()) });
+    request("PATCH", DEFAULT_NAMESPACE, &change.to_string()).until_done(nodes[0].http, AGREED_MAX)?;
     wait_settings(nodes, settings)
 }
 

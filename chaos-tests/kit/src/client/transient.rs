@@ -1,6 +1,6 @@
 //! The errors that test clients may retry. Any other error, and any wrong reply, fails the test at once.
 
-use crate::PATIENCE;
+use crate::until_ok;
 use std::{
     fmt::Display,
     time::{Duration, Instant},
@@ -93,14 +93,8 @@ pub fn retry<T>(
 
 /// Repeats a call while its error is transient, and panics on any other.
 pub async fn until_available<T, E: Display>(mut call: impl AsyncFnMut() -> Result<T, E>) -> T {
-    let began = Instant::now();
-    loop {
-        match call().await {
-            Ok(answer) => return answer,
-            Err(error) => assert!(is_transient(&error.to_string()) && began.elapsed() < PATIENCE, "{error}"),
-        }
-        tokio::time::sleep(PAUSE).await;
-    }
+    let check = |error: &E| assert!(is_transient(&error.to_string()), "{error}");
+    until_ok(async || call().await.inspect_err(check)).await
 }
 
 #[cfg(test)]
@@ -127,7 +121,7 @@ mod tests {
     #[test]
     fn retries_end_at_the_first_error_that_is_not_named() {
         let mut errors = ["shard 1 has no leader", "busy", "the id must not be used again", "unreached"].into_iter();
-        let result = retry::<()>(PATIENCE, &["busy"], || anyhow::bail!("{}", errors.next().unwrap()));
+        let result = retry::<()>(crate::PATIENCE, &["busy"], || anyhow::bail!("{}", errors.next().unwrap()));
         assert_eq!(result.unwrap_err().to_string(), "the id must not be used again");
         assert!(is_retryable("-NOREPLICAS 0") && !is_unavailable("-NOREPLICAS 0") && !is_retryable("-ERR try again"));
     }

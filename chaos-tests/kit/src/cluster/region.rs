@@ -175,11 +175,6 @@ impl Region {
         self.nodes[position].launch.program = program.to_owned();
     }
 
-    /// Sets a node's zone from its next start on.
-    pub fn set_zone(&mut self, position: usize, zone: &str) {
-        self.configure(position, "node.zone", zone);
-    }
-
     /// Sets a configuration key of one node from its next start on.
     pub fn configure(&mut self, position: usize, key: &str, value: &str) {
         self.nodes[position].launch.environment.extend([(environment_name(key), value.to_owned())]);

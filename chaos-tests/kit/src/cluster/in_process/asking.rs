@@ -120,7 +120,7 @@ impl Region {
 
     /// Changes what the region agrees on.
     pub async fn change(&self, command: RegionCommand) -> RegionOutcome {
-        until_available(async || self.any().store.change_region(command.clone()).await).await
+        until_available(async || self.wish(command.clone()).await).await
     }
 
     /// Creates a namespace, and waits until every node knows it.

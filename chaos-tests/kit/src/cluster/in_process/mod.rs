@@ -278,7 +278,7 @@ impl Region {
 
     /// A node that lives.
     pub fn node(&self, at: usize) -> &RegionNode {
-        self.members[at].alive.as_ref().expect("a living node").node()
+        self.process(at).node()
     }
 
     /// A node that is alive, with its runtime.
