@@ -188,11 +188,10 @@ impl Ledger {
     /// Notes an event.
     pub fn note(&self, event: fmt::Arguments<'_>) -> Tick {
         let at = self.now();
-        self.with(|book| {
-            book.tick += 1;
-            book.trace.note(at, event);
-            book.tick
-        })
+        let mut book = self.book.lock();
+        book.tick += 1;
+        book.trace.note(at, event);
+        book.tick
     }
 
     /// Counts something that happened.
@@ -217,35 +216,29 @@ impl Ledger {
     pub fn asked(&self, client: u64, asked: Asked) -> usize {
         let number = self.with(|book| book.calls.len());
         let invoked = self.note(format_args!("client {client} call {number}: {asked:?}"));
-        self.with(|book| {
-            let earliest_ms = book.earliest_ms;
-            book.calls.push(Call { client, invoked, earliest_ms, ended: None, asked });
-        });
+        let book = &mut *self.book.lock();
+        book.calls.push(Call { client, invoked, earliest_ms: book.earliest_ms, ended: None, asked });
         number
     }
 
     /// A client was told the outcome of call `number`, or gives up.
     pub fn told(&self, number: usize, told: Told) {
         let tick = self.note(format_args!("call {number} told {told:?}"));
-        self.with(|book| {
-            let call = &mut book.calls[number];
-            call.ended = (told != Told::Unknown).then_some(tick);
-            if let Asked::Write { told: known, .. } = &mut call.asked {
-                *known = told;
-            }
-        });
+        let call = &mut self.book.lock().calls[number];
+        call.ended = (told != Told::Unknown).then_some(tick);
+        if let Asked::Write { told: known, .. } = &mut call.asked {
+            *known = told;
+        }
     }
 
     /// A client was told what became of its rename.
     pub fn renamed(&self, number: usize, outcome: Outcome) {
         let tick = self.note(format_args!("call {number} renamed {outcome:?}"));
-        self.with(|book| {
-            let call = &mut book.calls[number];
-            call.ended = Some(tick);
-            if let Asked::Rename { told, .. } = &mut call.asked {
-                *told = Some(outcome);
-            }
-        });
+        let call = &mut self.book.lock().calls[number];
+        call.ended = Some(tick);
+        if let Asked::Rename { told, .. } = &mut call.asked {
+            *told = Some(outcome);
+        }
     }
 
     /// A client asked for call `number` again although it was told, and was told this.
@@ -269,15 +262,14 @@ impl Ledger {
     /// A client was answered a read.
     pub fn answered(&self, number: usize, given: Answer) {
         let tick = self.note(format_args!("call {number} answered {given:?}"));
-        self.with(|book| {
-            let call = &mut book.calls[number];
-            call.ended = Some(tick);
-            // A node that has started meanwhile may have answered, by a clock that is behind all that ran before.
-            call.earliest_ms = call.earliest_ms.min(book.earliest_ms);
-            if let Asked::Read { answer, .. } = &mut call.asked {
-                *answer = Some(given);
-            }
-        });
+        let book = &mut *self.book.lock();
+        let call = &mut book.calls[number];
+        call.ended = Some(tick);
+        // A node that has started meanwhile may have answered, by a clock that is behind all that ran before.
+        call.earliest_ms = call.earliest_ms.min(book.earliest_ms);
+        if let Asked::Read { answer, .. } = &mut call.asked {
+            *answer = Some(given);
+        }
     }
 }
 
@@ -321,12 +313,10 @@ impl Observer for Eyes {
     fn restored(&self, group: GroupId, index: Option<u64>) {
         let node = self.node;
         self.ledger.note(format_args!("node {node} restores group {group} at {index:?}"));
-        self.ledger.with(|book| {
-            let before = book.next.insert((node, group), index.map_or(0, |index| index + 1));
-            if before.is_some_and(|before| before > 0) && index.is_some() {
-                book.coverage.count("snapshots restored");
-            }
-        });
+        let before = self.ledger.with(|book| book.next.insert((node, group), index.map_or(0, |index| index + 1)));
+        if before.is_some_and(|before| before > 0) && index.is_some() {
+            self.ledger.count("snapshots restored");
+        }
     }
 
     fn halted(&self, reason: &str) {
