@@ -205,7 +205,7 @@ impl Taste {
                 let user = Owner { user: Box::from(&b"traveller"[..]), ..Owner::default() };
                 create(fields, Expiry::Never, Some(Box::new(user)))
             }
-            4..=8 => self.patch(key),
+            4..=8 => self.patch(key, |_| Expiry::Never),
             _ => Op::Destroy,
         }
     }
@@ -216,7 +216,7 @@ impl Taste {
             0 | 1 => self.set(Expiry::Never),
             2 => create(self.fields(), Expiry::Never, None),
             3 => Op::Put { fields: self.fields(), if_version: self.seen(key), expiry: Expiry::Never, owner: None },
-            4 | 5 => self.patch(key),
+            4 | 5 => self.patch(key, |_| Expiry::Never),
             6 => Op::Destroy,
             7 => Op::Rename { to: self.other(cell), replace: self.rng.random() },
             8 => Op::HashSet { fields: self.fields(), only_new: self.rng.random() },
@@ -243,9 +243,9 @@ impl Taste {
         Op::Exec { watched, steps: steps.collect() }
     }
 
-    fn patch(&mut self, key: &Key) -> Op {
+    fn patch(&mut self, key: &Key, expiry: fn(&mut Self) -> Expiry) -> Op {
         let (set, if_version) = (self.fields(), self.seen(key));
-        Op::Patch { set, remove: vec![self.name()], if_version, expiry: Expiry::Never, owner: None }
+        Op::Patch { set, remove: vec![self.name()], if_version, expiry: expiry(self), owner: None }
     }
 
     fn set(&mut self, expiry: Expiry) -> Op {
@@ -278,10 +278,7 @@ impl Taste {
                 let (fields, if_version) = (self.fields(), self.seen(key));
                 Op::Put { fields, if_version, expiry: self.expiry(), owner: self.owner() }
             }
-            6 | 7 => {
-                let (set, if_version) = (self.fields(), self.seen(key));
-                Op::Patch { set, remove: vec![self.name()], if_version, expiry: self.expiry(), owner: None }
-            }
+            6 | 7 => self.patch(key, Self::expiry),
             8..=10 => Op::Touch,
             11 => Op::Destroy,
             12 => Op::Rename { to: self.other(cell), replace: self.rng.random() },

@@ -148,9 +148,7 @@ impl Regions {
     /// Suspends all machines of all regions for a while, with the processes that run on them.
     pub fn suspend(&self, time: Duration) {
         self.history.ledger.note(format_args!("all machines were suspended for {time:?}"));
-        if let Some(world) = self.all.first() {
-            world.suspended.suspend(time);
-        }
+        self.all[0].suspended.suspend(time);
         self.all.iter().for_each(|world| world.observe_clocks());
     }
 

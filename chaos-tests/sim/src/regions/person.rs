@@ -62,11 +62,6 @@ pub async fn keep_serving(regions: &Regions) {
     }
 }
 
-/// Whether every region acts for itself, as far as all nodes know.
-pub fn is_content(regions: &Regions) -> bool {
-    discontent(regions).is_none()
-}
-
 /// The latest version of the world's state that any node knows.
 pub fn version(regions: &Regions) -> Option<u64> {
     regions.all.iter().flat_map(|world| world.all_running()).filter_map(|running| Some(running.agreed()?.version)).max()

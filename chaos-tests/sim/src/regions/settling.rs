@@ -154,7 +154,7 @@ pub async fn settle_homes(regions: &Arc<Regions>) {
     let ledger = &regions.history.ledger;
     let healed = ledger.now();
     let (mut agreed, mut since) = (person::version(regions), healed);
-    while !person::is_content(regions) {
+    while person::discontent(regions).is_some() {
         tokio::time::sleep(Duration::from_millis(LOOK_EVERY_MS)).await;
         let (version, now) = (person::version(regions), ledger.now());
         if version != agreed {

@@ -81,12 +81,8 @@ impl Account {
         self.write(if is_same_node { Operation::Create } else { Operation::RefillElsewhere }, command, after).await;
     }
 
-    /// The same for a write that replies nil if its condition does not hold.
-    pub async fn write_conditionally(&mut self, operation: Operation, commands: &str, after: &[&str]) {
-        self.write_unless(operation, commands, after, |reply| *reply == [""]).await;
-    }
-
-    async fn write_unless(
+    /// The same for a conditional write, whose reply `is_void` if the condition does not hold.
+    pub async fn write_unless(
         &mut self,
         operation: Operation,
         commands: &str,

@@ -56,7 +56,7 @@ async fn cart(run: &Arc<Run>, region: usize, guard: Guard, shares_slot: bool) {
                 Guard::Script => format!("EVAL {SAVE} 2 {lock} {cart} {token}"),
                 Guard::Watch => format!("WATCH {lock};MULTI;SET {cart} {token} EX 3600;EXEC"),
             };
-            account.write_conditionally(Write, &save, &[&token]).await;
+            account.write_unless(Write, &save, &[&token], |reply| *reply == [""]).await;
         }
         // Also a lock that an earlier error has left behind.
         drop(account.send(Logout, &format!("DEL {lock}")).await);

@@ -167,7 +167,7 @@ impl Player {
 
     /// Waits until every region writes its own sessions.
     async fn until_content(&self) {
-        let settling = until(100, || person::is_content(&self.regions));
+        let settling = until(100, || person::discontent(&self.regions).is_none());
         // What does not settle is noticed after the heal.
         let _settled = tokio::time::timeout(CHANGED_HANDS_WITHIN, settling).await;
     }
