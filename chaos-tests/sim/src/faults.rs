@@ -225,9 +225,14 @@ pub fn bring_about(world: &Arc<World>, fault: Fault, machine: usize, lasts: Dura
         Fault::Transfer => return transfer(world, machine, rng),
     };
     let world = world.clone();
+    later(lasts, async move { undo(&world) });
+}
+
+/// Does something after a while, in a task of its own.
+pub fn later(after: Duration, work: impl Future<Output = ()> + Send + 'static) {
     drop(tasks::spawn(async move {
-        tokio::time::sleep(lasts).await;
-        undo(&world);
+        tokio::time::sleep(after).await;
+        work.await;
     }));
 }
 
@@ -272,14 +277,10 @@ pub fn between(these: &[NodeId], those: &[NodeId]) -> Vec<(NodeId, NodeId)> {
 fn cut(world: &Arc<World>, fault: Fault, machine: usize, rng: &mut StdRng) -> Box<dyn FnOnce(&World) + Send> {
     let id = world.machines[machine].id;
     let others: Vec<_> = world.machines.iter().map(|machine| machine.id).filter(|other| *other != id).collect();
-    let (out, back) = match fault {
-        Fault::OneWay if rng.random() => (true, false),
-        Fault::OneWay => (false, true),
-        _ => (true, true),
-    };
+    let only_out = (fault == Fault::OneWay).then(|| rng.random::<bool>());
     let hit = if fault == Fault::Pair { others.choose(rng).into_iter().copied().collect() } else { others };
     let mut ways = between(&[id], &hit);
-    ways.retain(|(from, _)| if *from == id { out } else { back });
+    ways.retain(|(from, _)| only_out.is_none_or(|out| out == (*from == id)));
     let set = move |world: &World, cut: bool| ways.iter().for_each(|(from, to)| world.network.cut(*from, *to, cut));
     set(world, true);
     Box::new(move |world| set(world, false))
@@ -288,10 +289,7 @@ fn cut(world: &Arc<World>, fault: Fault, machine: usize, rng: &mut StdRng) -> Bo
 /// Starts a machine again after a while.
 pub fn restart(world: &Arc<World>, machine: usize, after: Duration) {
     let world = world.clone();
-    drop(tasks::spawn(async move {
-        tokio::time::sleep(after).await;
-        world.start(machine).await;
-    }));
+    later(after, async move { world.start(machine).await });
 }
 
 /// Starts all machines, each at some moment before `within_ms` are over.

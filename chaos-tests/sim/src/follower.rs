@@ -92,16 +92,12 @@ impl Copies {
         }
         let stage = copy.stage.clone();
         let pulled = running.life.spawn(async move {
-            match stage {
-                Stage::Following(cursor) => Pulled::Changes(sessions.follow(cursor, bounds).await),
-                Stage::Begin => {
-                    let since = sessions.feed_end();
-                    Pulled::Page(sessions.copy_page(TO, &Span::all_after(None), bounds).await, since)
-                }
-                Stage::Copying { after, since, .. } => {
-                    Pulled::Page(sessions.copy_page(TO, &Span::all_after(after), bounds).await, since)
-                }
-            }
+            let (after, since) = match stage {
+                Stage::Following(cursor) => return Pulled::Changes(sessions.follow(cursor, bounds).await),
+                Stage::Begin => (None, sessions.feed_end()),
+                Stage::Copying { after, since, .. } => (after, since),
+            };
+            Pulled::Page(sessions.copy_page(TO, &Span::all_after(after), bounds).await, since)
         });
         drop(running);
         // A node that dies is asked no more.

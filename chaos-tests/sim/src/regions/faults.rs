@@ -3,7 +3,7 @@
 
 use super::Regions;
 use crate::{
-    faults::{Fault as OfNode, between, bring_about, restart_all},
+    faults::{Fault as OfNode, between, bring_about, later, restart_all},
     plan::{Losses, Plan},
     scene::Scene,
     world::End,
@@ -11,7 +11,6 @@ use crate::{
 use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use sojourn_consensus::peers::simulated::{SimulatedNetwork, Weather};
 use sojourn_core::NodeId;
-use sojourn_storage::env::tasks;
 use std::{sync::Arc, time::Duration};
 
 /// A kind of fault.
@@ -157,10 +156,7 @@ fn fire(regions: &Arc<Regions>, fault: Fault, rng: &mut StdRng) {
         }
     };
     let regions = regions.clone();
-    drop(tasks::spawn(async move {
-        tokio::time::sleep(lasts).await;
-        undo(&regions);
-    }));
+    later(lasts, async move { undo(&regions) });
 }
 
 /// The ways between nodes that a fault cuts, each from one node to another.

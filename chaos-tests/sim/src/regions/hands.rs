@@ -151,13 +151,10 @@ impl Hands {
             self.world = before;
             return;
         }
+        let mut count_fence = |cause| *self.fences.entry(name(cause)).or_default() += 1;
         match command {
-            ControlCommand::Fence { cause, .. } | ControlCommand::FailOver { cause, .. } => {
-                *self.fences.entry(name(cause)).or_default() += 1
-            }
-            ControlCommand::ForceFailOver { .. } => {
-                *self.fences.entry(name(Cause::Operator { force: true })).or_default() += 1
-            }
+            ControlCommand::Fence { cause, .. } | ControlCommand::FailOver { cause, .. } => count_fence(cause),
+            ControlCommand::ForceFailOver { .. } => count_fence(Cause::Operator { force: true }),
             ControlCommand::Handover { home, epoch, step: Step::Settled { by, orphans } } => {
                 // Said again by the next who coordinates, it changes nothing.
                 if let Some(region) = before.regions.get(&home).filter(|region| by != home || region.orphans.is_none())

@@ -90,17 +90,13 @@ pub async fn run(regions: Arc<Regions>, user: u64, mut rng: StdRng, end: watch::
                 (session, born_in) = (Some(key.clone()), Some(region));
                 (key, Request::Set(written))
             }
-            (Some(key), 0) => {
+            (Some(key), drawn @ (0 | 2..5)) if drawn == 0 || is_shared(key.id()) => {
                 past.extend(session.take());
                 (key, Request::Delete)
             }
             (Some(key), 1) => {
                 past.extend(session.take());
                 (key, Request::Get)
-            }
-            (Some(key), 2..5) if is_shared(key.id()) => {
-                past.extend(session.take());
-                (key, Request::Delete)
             }
             (Some(key), _) if is_shared(key.id()) => (key, Request::Get),
             (Some(key), 2) if regions.plan.travels() => {
