@@ -10,23 +10,20 @@ pub type Ratios = BTreeMap<String, f64>;
 pub(super) fn of(report: &Report) -> Ratios {
     let mut ratios = Ratios::new();
     let mut add = |name: &str, ratio: Option<f64>| ratios.extend(ratio.map(|ratio| (name.to_owned(), ratio)));
-    let rate = |operation: &str, peer: Store, figure: fn(&Rate) -> f64| {
-        let rates = report.rates.iter().filter(|rate| rate.headline && rate.operation == operation);
+    let of_rates = |is_wanted: fn(&Rate) -> bool, operation: &str, peer: Store, figure: fn(&Rate) -> f64| {
+        let rates = report.rates.iter().filter(|rate| is_wanted(rate) && rate.operation == operation);
         beside(peer, rates.map(|rate| (rate.store, figure(rate))))
     };
+    let rate = |operation, peer, figure| of_rates(|rate| rate.headline, operation, peer, figure);
     for peer in Store::ALL.into_iter().filter(|store| *store != Store::Sojourn) {
         let name = peer.name();
         add(&format!("write_vs_{name}"), rate("update", peer, |rate| rate.operations_per_s));
         add(&format!("write_p99_vs_{name}"), rate("update", peer, |rate| rate.p99_ms));
-        let views = report.rates.iter().filter(|rate| rate.operation == "view");
-        add(&format!("view_vs_{name}"), beside(peer, views.map(|rate| (rate.store, rate.operations_per_s))));
+        add(&format!("view_vs_{name}"), of_rates(|_| true, "view", peer, |rate| rate.operations_per_s));
         add(&format!("create_vs_{name}"), rate("create", peer, |rate| rate.operations_per_s));
         for (kind, operation) in [("write", "update"), ("read", "get")] {
-            let rates = report.rates.iter().filter(|rate| rate.pipeline > 1 && rate.operation == operation);
-            add(
-                &format!("pipelined_{kind}_vs_{name}"),
-                beside(peer, rates.map(|rate| (rate.store, rate.operations_per_s))),
-            );
+            let ratio = of_rates(|rate| rate.pipeline > 1, operation, peer, |rate| rate.operations_per_s);
+            add(&format!("pipelined_{kind}_vs_{name}"), ratio);
         }
     }
     for (name, peer) in [("etcd", Store::Etcd), ("redis", Store::RedisAlone)] {
