@@ -53,11 +53,7 @@ pub fn run(args: &UpgradeArgs) -> anyhow::Result<()> {
     let mut steps = Vec::new();
     if args.world {
         cluster = cluster.in_three_regions(Duration::ZERO);
-        steps.extend(
-            (0..3)
-                .flat_map(|region| (0..3).map(move |node| (region, node)))
-                .map(|(region, node)| gets(region, node, &new)),
-        );
+        steps.extend((0..9).map(|node| gets(node / 3, node % 3, &new)));
         steps.push(Step::new("the upgrade is finalized", finalize_regions));
     } else {
         let there_and_back = [(0, &new), (1, &new), (1, &old), (0, &old), (0, &new), (1, &new), (2, &new)];
