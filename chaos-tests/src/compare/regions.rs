@@ -87,10 +87,8 @@ fn costs(plan: &Plan, spec: &Spec) -> anyhow::Result<Vec<RegionsCost>> {
         let cpu_us = remote_cpu_us + home_cpu_us;
         Ok(RegionsCost { operation, regions, operations_per_s, cpu_us, home_cpu_us, syncs, log_bytes, wan_bytes })
     };
-    [Operation::Get, Operation::Extend, Operation::View, Operation::Update, Operation::Miss]
-        .into_iter()
-        .map(measure)
-        .collect()
+    let operations = [Operation::Get, Operation::Extend, Operation::View, Operation::Update, Operation::Miss];
+    operations.into_iter().map(measure).collect()
 }
 
 /// Measures three regions without requests: empty, and then with many sessions.

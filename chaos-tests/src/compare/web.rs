@@ -48,14 +48,8 @@ pub(super) fn run(plan: &Plan) -> anyhow::Result<Vec<Web>> {
 /// The application. It has dependencies that nothing else has, so it is built by itself.
 fn program() -> anyhow::Result<PathBuf> {
     let (manifest, target) = (workspace().join("chaos-tests/web/Cargo.toml"), workspace().join("target/web"));
-    build(
-        "web",
-        cargo()
-            .args(["build", "--quiet", "--release", "--manifest-path"])
-            .arg(manifest)
-            .arg("--target-dir")
-            .arg(&target),
-    )?;
+    let flags = ["build", "--quiet", "--release", "--manifest-path"];
+    build("web", cargo().args(flags).arg(manifest).arg("--target-dir").arg(&target))?;
     Ok(target.join("release/web"))
 }
 

@@ -171,10 +171,8 @@ fn play(scenario: Scenario, stage: &mut Stage, report: &mut Report) -> anyhow::R
         let counts = stage.audit(audit)?;
         report.add("all sessions are read", checks.judge(counts));
         let Counts { logouts, revived, .. } = all.plus(counts);
-        report.add(
-            "",
-            Vec::from_iter(undone_logouts.map(|what| Figure::never(format!("{what}, of {logouts}"), revived))),
-        );
+        let undone = undone_logouts.map(|what| Figure::never(format!("{what}, of {logouts}"), revived));
+        report.add("", Vec::from_iter(undone));
     }
     Ok(())
 }

@@ -73,10 +73,8 @@ impl Mix<'_> {
             let requests = Vec::from_iter(schedule.into_iter().filter_map(|(due, kind)| {
                 let user = if kind == Kind::HomeView { residents.next() } else { others.next() }?;
                 sleep((began + due).saturating_duration_since(Instant::now()));
-                Some((
-                    kind,
-                    scope.spawn(move || self.send(kind, user).map(|()| (began + due).elapsed().as_secs_f64() * 1e3)),
-                ))
+                let request = move || self.send(kind, user).map(|()| (began + due).elapsed().as_secs_f64() * 1e3);
+                Some((kind, scope.spawn(request)))
             }));
             let results = requests
                 .into_iter()

@@ -120,10 +120,8 @@ fn the_client_fits_the_versions_that_cargo_add_takes_today() -> anyhow::Result<(
         [("actix-session", "actix-session"), ("axum", "axum-core"), ("tower-sessions", "tower-sessions-core")]
     {
         let taken = tree(if added == needed { "latest" } else { added })?;
-        let taken = taken
-            .lines()
-            .find(|line| line.starts_with(&format!("{needed} v")))
-            .with_context(|| format!("no {needed}"))?;
+        let taken = taken.lines().find(|line| line.starts_with(&format!("{needed} v")));
+        let taken = taken.with_context(|| format!("no {needed}"))?;
         ensure!(
             fitting.lines().any(|line| line == taken),
             "`cargo add {added}` brings {taken}, the client has\n{fitting}"
@@ -223,16 +221,8 @@ fn repository(git: &Path, kept: &Path) -> anyhow::Result<PathBuf> {
 fn packages(kept: &Path) -> anyhow::Result<[PathBuf; 3]> {
     let (made, version) = (kept.join("packages"), env!("CARGO_PKG_VERSION"));
     let mut command = cargo(&workspace());
-    command.args([
-        "package",
-        "--quiet",
-        "--offline",
-        "--allow-dirty",
-        "--no-verify",
-        "--exclude-lockfile",
-        "--target-dir",
-    ]);
-    command.arg(&made).args(PACKAGES.map(|package| format!("--package={package}")));
+    command.args(["package", "--quiet", "--offline", "--allow-dirty", "--no-verify", "--exclude-lockfile"]);
+    command.arg("--target-dir").arg(&made).args(PACKAGES.map(|package| format!("--package={package}")));
     sojourn_test_kit::run(&mut command)?;
     for package in PACKAGES {
         // Cargo looks at times to see what to build, and all files in a package have the same.

@@ -16,21 +16,16 @@ fn measure(only: &str) -> anyhow::Result<Vec<Value>> {
 }
 
 fn value(rows: &[Value], what: &str) -> anyhow::Result<f64> {
-    rows.iter()
-        .find(|row| row["what"].as_str().is_some_and(|name| name.starts_with(what)))
-        .and_then(|row| row["value"].as_f64())
-        .context(format!("no {what}"))
+    let row = rows.iter().find(|row| row["what"].as_str().is_some_and(|name| name.starts_with(what)));
+    row.and_then(|row| row["value"].as_f64()).context(format!("no {what}"))
 }
 
 #[test]
 #[ignore = "long scenario matrix: run by .ci/full"]
 fn every_scenario_of_three_regions_is_measured_and_passes() -> anyhow::Result<()> {
     let rows = measure("writes,lag,reads,bytes,revoke,resurrect,join,lost,frozen")?;
-    assert_eq!(
-        value(&rows, "sessions of revoked users that were found after")?
-            + value(&rows, "destroyed sessions that came back")?,
-        0.0
-    );
+    let revoked = value(&rows, "sessions of revoked users that were found after")?;
+    assert_eq!(revoked + value(&rows, "destroyed sessions that came back")?, 0.0);
     Ok(())
 }
 

@@ -82,11 +82,8 @@ impl Cluster {
 
     /// Waits until a region holds so many sessions.
     pub fn wait_for_count(&self, port: u16, count: usize) {
-        until_found(
-            "the sessions are replicated",
-            || self.served_at(port, "DBSIZE"),
-            |size| *size == format!(":{count}"),
-        );
+        let expected = format!(":{count}");
+        until_found("the sessions are replicated", || self.served_at(port, "DBSIZE"), |size| *size == expected);
     }
 }
 

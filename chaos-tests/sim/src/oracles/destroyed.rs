@@ -26,12 +26,8 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         }
     }
     for (number, call, key, view) in evidence.found() {
-        let back = gone
-            .get(key)
-            .into_iter()
-            .flatten()
-            .find(|(ended, last)| *ended < call.invoked && view.incarnation <= *last);
-        if let Some((_, last)) = back {
+        let mut destroys = gone.get(key).into_iter().flatten();
+        if let Some((_, last)) = destroys.find(|(ended, last)| *ended < call.invoked && view.incarnation <= *last) {
             findings.report(format!("call {number}: read {view:?} after {last:?} under this id was destroyed"));
         }
     }

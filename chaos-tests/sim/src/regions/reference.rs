@@ -328,11 +328,10 @@ impl Reference {
     /// The same among the applications before the reply. In a split brain, an earlier attempt can be applied on the other side later,
     /// and the client knows nothing of that.
     pub fn acknowledged(&self, command: &Command) -> Option<&Applied> {
-        let (all, replied) =
-            (self.applied(command), self.replies.get(&(command.request.origin, command.request.sequence)));
-        self.effective_among(
-            &all[..all.partition_point(|applied| replied.is_none_or(|replied| applied.at <= *replied))],
-        )
+        let all = self.applied(command);
+        let replied = self.replies.get(&(command.request.origin, command.request.sequence));
+        let before_reply = all.partition_point(|applied| replied.is_none_or(|replied| applied.at <= *replied));
+        self.effective_among(&all[..before_reply])
     }
 
     fn effective_among<'a>(&self, all: &'a [Applied]) -> Option<&'a Applied> {

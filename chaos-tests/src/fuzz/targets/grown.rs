@@ -31,10 +31,8 @@ pub fn grown_postcard<T: DeserializeOwned>() -> Vec<T> {
 }
 
 fn grow<T>(read: impl Fn(&[u8]) -> Option<T>) -> Vec<T> {
-    (1..=ROUNDS_MAX)
-        .map(|seed| grow_from(SmallRng::seed_from_u64(seed), &read))
-        .find(|values| !values.is_empty())
-        .unwrap_or_default()
+    let mut rounds = (1..=ROUNDS_MAX).map(|seed| grow_from(SmallRng::seed_from_u64(seed), &read));
+    rounds.find(|values| !values.is_empty()).unwrap_or_default()
 }
 
 fn grow_from<T>(mut random: SmallRng, read: impl Fn(&[u8]) -> Option<T>) -> Vec<T> {

@@ -125,8 +125,6 @@ fn create_sessions(regions: &[Region], users: Vec<&mut User>) -> anyhow::Result<
         user.sessions = at_home.sessions;
         Ok(user.sessions.len() as u64)
     })?;
-    regions
-        .iter()
-        .zip(before)
-        .try_for_each(|(region, before)| until_known(region, before + created.iter().sum::<u64>()))
+    let created: u64 = created.iter().sum();
+    regions.iter().zip(before).try_for_each(|(region, before)| until_known(region, before + created))
 }

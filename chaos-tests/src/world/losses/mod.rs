@@ -44,11 +44,8 @@ pub(super) enum Ack {
 pub(super) fn scenario(plan: &Plan, ack: Ack) -> Scenario {
     let setup = Step::new("settings", move |stage| {
         // Each loss examines its region between the return and the failback.
-        admin::insist(
-            stage.cluster.first().http,
-            "/v1/regions/policy",
-            &serde_json::json!({ "failback": "operator" }),
-        )?;
+        let policy = serde_json::json!({ "failback": "operator" });
+        admin::insist(stage.cluster.first().http, "/v1/regions/policy", &policy)?;
         // Reads at home never show a stale replica.
         configure(&stage.cluster, &[("ack", &format!("{ack:?}").to_lowercase()), ("reads", "home")])
     });

@@ -57,20 +57,10 @@ impl Region {
                     let (asked, believed, replaces) = (u64::MAX, homes.clone(), false);
                     let (records, elsewhere, held) = (Vec::new(), Vec::new(), BTreeMap::new());
                     let piece = Piece::Page { asked, begin, span, homes, replaces, records, elsewhere, held };
+                    let (unreconciled, receipts) = ([].into(), Vec::new());
+                    let absorbed = Absorbed { source, as_of: 1, believed, unreconciled, piece, receipts };
                     // Who leads no more has lost nothing; whoever leads by then is asked anew.
-                    let _lost = led
-                        .absorb(
-                            Absorbed {
-                                source,
-                                as_of: 1,
-                                believed,
-                                unreconciled: [].into(),
-                                piece,
-                                receipts: Vec::new(),
-                            },
-                            Duration::ZERO,
-                        )
-                        .await;
+                    let _lost = led.absorb(absorbed, Duration::ZERO).await;
                 }
                 if led.sessions().record(&key(id)).is_none() {
                     return mended;

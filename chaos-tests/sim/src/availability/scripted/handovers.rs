@@ -44,15 +44,8 @@ fn a_planned_failover_and_its_failback_apply_each_write_once() {
         let operate = async {
             sleep(seconds(1)).await;
             let running = up(run, run.scenario.victim);
-            propose(
-                run,
-                ControlCommand::Fence {
-                    region,
-                    cause: Cause::Operator { force: false },
-                    at: running.node.store.now_ms(),
-                },
-            )
-            .await;
+            let (cause, at) = (Cause::Operator { force: false }, running.node.store.now_ms());
+            propose(run, ControlCommand::Fence { region, cause, at }).await;
             sleep(seconds(8)).await;
             running.fail_back(region, false).await.expect("an answer").expect("reconciled");
             sleep(seconds(5)).await;

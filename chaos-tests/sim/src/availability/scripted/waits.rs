@@ -221,11 +221,9 @@ fn each_region_gets_its_turn_at_a_contended_script() {
             join_all((0..3).map(|region| client(region, key))).await;
         }
     };
-    play_script(
-        Fault::None,
-        |scenario| (scenario.consistency, scenario.is_ack_geo) = (Consistency::Bounded, true),
-        script,
-    );
+    let configure =
+        |scenario: &mut Scenario| (scenario.consistency, scenario.is_ack_geo) = (Consistency::Bounded, true);
+    play_script(Fault::None, configure, script);
 }
 
 #[test]

@@ -35,15 +35,8 @@ impl Account {
     pub fn at_home(run: &Arc<Run>, region: usize, read: String, initial: &[&str]) -> Self {
         // In the region with the fault, a fault of one node hits this one.
         let pool = [(); 2].map(|()| Connection::to(run, Node { region, ..run.scenario.victim }));
-        Self {
-            run: run.clone(),
-            pool,
-            home: Home::In(region),
-            read,
-            expected: reply(initial),
-            in_doubt: None,
-            writer: None,
-        }
+        let (home, expected) = (Home::In(region), reply(initial));
+        Self { run: run.clone(), pool, home, read, expected, in_doubt: None, writer: None }
     }
 
     /// For a user's own part of a key that other regions write too.

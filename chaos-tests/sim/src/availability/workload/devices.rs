@@ -124,10 +124,8 @@ impl User<'_> {
         run.until(run.scenario.end()).await;
         for device in kept.iter().chain(ended) {
             let key = self.key(device);
-            match (
-                self.send(run.scenario.healthy_region(), &format!("EXISTS {key}")).await? == "1",
-                kept.contains(device),
-            ) {
+            let exists = self.send(run.scenario.healthy_region(), &format!("EXISTS {key}")).await? == "1";
+            match (exists, kept.contains(device)) {
                 (false, true) => run.report(Symptom::ForcedLogout, key),
                 (true, false) => run.report(if_not_ended, key),
                 _ => run.ledger.count("devices verified"),

@@ -114,11 +114,7 @@ pub async fn moves(run: Arc<Run>) {
         let Ok(moved) = running.move_session(key, to).await else {
             return;
         };
-        check(
-            &run,
-            request,
-            &format!("session move {id}"),
-            &moved.map(|_| Vec::new()).map_err(|error| error.to_string()),
-        );
+        let result = moved.map(|_| Vec::new()).map_err(|error| error.to_string());
+        check(&run, request, &format!("session move {id}"), &result);
     }
 }

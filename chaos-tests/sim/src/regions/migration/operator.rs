@@ -43,10 +43,8 @@ pub async fn begin(regions: &Arc<Regions>) {
         let (store, start) =
             (|| [("url".to_owned(), url(index))].into(), Start { phase: Phase::Relayed, adds: index > 0 });
         let status = |all: Migrations| async move { all.status(NAME).await };
-        while !ask(regions, None, &mut rng, PATIENCE, status)
-            .await
-            .is_ok_and(|status| status.stores.len().max(1) > index)
-        {
+        let has_store = |status: MigrationStatus| status.stores.len().max(1) > index;
+        while !ask(regions, None, &mut rng, PATIENCE, status).await.is_ok_and(has_store) {
             let settings = store();
             let begin = |all: Migrations| async move { all.begin(NAME, settings, start, false).await };
             let _started = ask(regions, Some(region), &mut rng, PATIENCE, begin).await;
@@ -90,10 +88,8 @@ pub async fn complete(regions: &Regions, mut rng: StdRng) {
     let (goal, began) = (if rng.random() { Phase::Relayed } else { Phase::Alone }, regions.history.ledger.now());
     while let Err(state) = step_to(regions, &mut rng, goal, PATIENCE_WITHOUT_FAULTS).await {
         if regions.history.ledger.now() > began + COMPLETED_WITHIN {
-            return regions
-                .history
-                .ledger
-                .violation("progress", format!("the migration does not reach {goal:?}: {state}"));
+            let what = format!("the migration does not reach {goal:?}: {state}");
+            return regions.history.ledger.violation("progress", what);
         }
         sleep(LOOK_EVERY).await;
     }
@@ -131,10 +127,8 @@ async fn step_to(regions: &Regions, rng: &mut StdRng, goal: Phase, patience: Dur
     };
     let told = done.as_ref().map(|status| (status.current_phase, status.returns_to));
     regions.history.ledger.note(format_args!("MIGRATION {what} in phase {phase}, force {force}: {told:?}"));
-    regions
-        .history
-        .ledger
-        .count(format!("migration: {what} in phase {phase}{}", if done.is_ok() { "" } else { " failed" }));
+    let failed = if done.is_ok() { "" } else { " failed" };
+    regions.history.ledger.count(format!("migration: {what} in phase {phase}{failed}"));
     Err(format!("{state}; {what}: {told:?}"))
 }
 

@@ -71,11 +71,8 @@ fn count(evidence: &Evidence<'_>, findings: &mut Findings) {
     }
     for opening in &hands.openings {
         let back = opening.acting.contains(&opening.home);
-        findings.coverage.count(if back {
-            "homes that are acted for by themselves again"
-        } else {
-            "homes acted for by others"
-        });
+        let what = if back { "homes that are acted for by themselves again" } else { "homes acted for by others" };
+        findings.coverage.count(what);
         if !opening.former.is_subset(&opening.answered) {
             findings.coverage.count("changes of hands with a cut");
         }

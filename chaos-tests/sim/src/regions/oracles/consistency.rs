@@ -68,11 +68,8 @@ impl Evidence<'_> {
     /// Whether a lookup may have gone on without the region that created a key, which had not replicated it to the caller's.
     pub fn is_only_in_silent_region(&self, call: &Call, key: &Key) -> bool {
         let has_token = matches!(call.asked, Asked::Read { token: Some(_), .. });
-        let has_arrived = self
-            .reference
-            .arrivals
-            .get(&(call.region, key.clone()))
-            .is_some_and(|at| *at + SAMPLE_EVERY < call.invoked.at);
+        let arrival = self.reference.arrivals.get(&(call.region, key.clone()));
+        let has_arrived = arrival.is_some_and(|at| *at + SAMPLE_EVERY < call.invoked.at);
         let Some(ended) = call.ended else { return false };
         if has_token || has_arrived || matches!(self.nature(key), Some(Nature::Minted | Nature::Owned)) {
             return false;

@@ -10,9 +10,9 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         return;
     }
     for dropped in &evidence.reference.dropped {
-        let history = evidence.reference.history(&dropped.key).iter();
+        let history = evidence.reference.history(&dropped.key);
         // A later session under the id replaces it.
-        let mut ends = history.filter(|change| {
+        let mut ends = history.iter().filter(|change| {
             let incarnation = change.record.incarnation;
             incarnation > dropped.incarnation || incarnation == dropped.incarnation && !change.lives()
         });
@@ -24,11 +24,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
             });
         // A new primary lacks sessions from after the recovery point until they are reconciled, and replicas follow it.
         let hands = &evidence.reference.hands;
-        let creation = evidence
-            .reference
-            .history(&dropped.key)
-            .iter()
-            .find(|change| change.record.incarnation == dropped.incarnation);
+        let creation = history.iter().find(|change| change.record.incarnation == dropped.incarnation);
         let is_left_behind = creation.is_some_and(|change| {
             hands.is_cut(&change.by) && hands.reconciled_at(&change.by).is_none_or(|at| at > dropped.at)
         });

@@ -41,9 +41,8 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
                 findings.report(format!("no order of the calls for {key:?} \"{id}\" gets past {stuck:?}"));
             }
         }
-        findings
-            .coverage
-            .add("strong: calls answered", calls.iter().filter(|call| call.ended.is_some()).count() as u64);
+        let answered = calls.iter().filter(|call| call.ended.is_some());
+        findings.coverage.add("strong: calls answered", answered.count() as u64);
     }
 }
 

@@ -31,11 +31,8 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
             };
             let certain = earlier.iter().rfind(|call| call.is_write && call.is_answered && is_certain(call));
             if may_see(earlier, read.value, certain) {
-                findings.coverage.count(if is_switched {
-                    "migration: reads from Sojourn"
-                } else {
-                    "migration: reads from the old store"
-                });
+                let store = if is_switched { "Sojourn" } else { "the old store" };
+                findings.coverage.count(format!("migration: reads from {store}"));
             } else if let Some(exception) = exception(evidence, key, (certain.or(last), last), read) {
                 findings.coverage.exempt(exception);
             } else {
@@ -59,13 +56,8 @@ fn may_see(earlier: &[Call], value: Option<i64>, certain: Option<&Call>) -> bool
 }
 
 fn was_switched(evidence: &Evidence<'_>, from: Duration, to: Duration) -> bool {
-    evidence
-        .regions
-        .migration
-        .switched_at
-        .lock()
-        .iter()
-        .any(|at| from <= *at + SAMPLE_EVERY && *at <= to + SAMPLE_EVERY)
+    let switched_at = evidence.regions.migration.switched_at.lock();
+    switched_at.iter().any(|at| from <= *at + SAMPLE_EVERY && *at <= to + SAMPLE_EVERY)
 }
 
 /// Why a read may miss the write that it was `certain` to see. `last` is the last acknowledged one.

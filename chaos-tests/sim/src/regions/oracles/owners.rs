@@ -8,12 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Looks at all slots of which any shard has a note, and at all sessions.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     let mut owners: BTreeMap<(usize, Slot), BTreeSet<ShardId>> = BTreeMap::new();
-    let moved: BTreeSet<(usize, Slot)> = evidence
-        .reference
-        .shards
-        .iter()
-        .flat_map(|((region, _), state)| state.holds().keys().map(move |slot| (*region, *slot)))
-        .collect();
+    let shards = evidence.reference.shards.iter();
+    let moved = shards.flat_map(|((region, _), state)| state.holds().keys().map(move |slot| (*region, *slot)));
+    let moved = BTreeSet::from_iter(moved);
     for ((region, shard), state) in &evidence.reference.shards {
         let table = SlotTable::even(evidence.regions.all[*region].seat.shards);
         let served = state.served(&table, *shard);

@@ -48,11 +48,8 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         let is_among =
             |marks: &BTreeSet<_>| matches!(&find, Find::Mark(mark) if marks.contains(&(area(region), mark.clone())));
         if was_at_home(evidence.reference.history(key), region, since, until) {
-            findings.coverage.count(if file.is_some() {
-                "values found in their area"
-            } else {
-                "sessions that had left"
-            });
+            let what = if file.is_some() { "values found in their area" } else { "sessions that had left" };
+            findings.coverage.count(what);
         } else if is_among(&journaled) {
             findings.coverage.exempt(exemptions::CONFLICT_LOG_VALUE);
         } else if is_among(&early) && file.as_ref().is_some_and(|file| file.starts_with(LOG_DIRECTORY)) {
