@@ -2,10 +2,18 @@
 //!
 //! A waiting save names the session that it means, its [`Basis`]. The primary drops the whole request if a delete has ended that session.
 //! A request may have waited for a while before its node looks at it, so each replica remembers in which order it learned of
-//! [deletes](RecentDeletes). `tests/late_save_model.rs` checks every interleaving of a save with deletes and replication.
+//! [deletes](RecentDeletes). A save that was held after its node had sent it is named by the leader that logs it, as of the time at
+//! which it was due there. `tests/late_save_model.rs` checks every interleaving of a save with deletes and replication.
 
-use crate::{Condition, Key, Kind, Life, Op, Record, Stamp, View};
-use std::collections::{BTreeMap, VecDeque};
+use crate::{Command, Condition, Key, Kind, Life, Op, Record, Stamp, View};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
+
+/// The shortest delay of a message or a process that counts as a wait. Scheduling and networks cause shorter ones all the time, and a
+/// delete that races with a save as it would on one Redis must not make it fail.
+pub const WAIT_MIN: Duration = Duration::from_millis(100);
 
 /// The session that a save is based on. Both stamps are those of the session's primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,6 +84,29 @@ impl Op {
     }
 }
 
+impl Command {
+    /// Adds the sessions that `meant` returns for each key that the command saves.
+    pub fn name_sessions<I: IntoIterator<Item = Basis>>(&mut self, mut meant: impl FnMut(&Key) -> I) {
+        let (named, mut deleted) = (&mut self.based_on, Vec::new());
+        self.op.each_step(&self.key, &mut |key, step| {
+            let saved = match step {
+                Op::Run { keys, .. } => &keys[..],
+                step if step.writes_session() => std::slice::from_ref(key),
+                step => return deleted.extend(step.deletes().then_some(key)),
+            };
+            for key in saved {
+                for basis in meant(key) {
+                    // Some clients save by deleting and writing again, so each of their saves replaces the session.
+                    let basis = if deleted.contains(&key) { Basis { deadline: 0, ..basis } } else { basis };
+                    if !named.contains(&basis) {
+                        named.push(basis);
+                    }
+                }
+            }
+        });
+    }
+}
+
 /// What a node knew of a key when a request arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Known {
@@ -85,6 +116,17 @@ pub enum Known {
     NoSession,
     /// Nothing, or it no longer remembers.
     Nothing,
+}
+
+impl Known {
+    /// The session that a save of `key` means. Without a version to name, the time at which it `arrived` is all there is.
+    pub fn session(self, key: &Key, arrived: Stamp) -> Option<Basis> {
+        match self {
+            Self::Session(session) => Some(session),
+            Self::NoSession => None,
+            Self::Nothing => Some(Basis::since(key, arrived + 1)),
+        }
+    }
 }
 
 /// The latest deletes that a replica has learned of. `T` orders the events of its node.

@@ -339,6 +339,7 @@ impl Policy {
             bypasses_migration: false,
             delayed_since: None,
             had_session: false,
+            is_guarded: false,
             logins: self.login_rules(minted),
         }
     }

@@ -512,6 +512,11 @@ pub enum RegionRefusal {
 }
 
 impl RegionState {
+    /// Whether a key's namespace counts it among its sessions.
+    pub fn is_session(&self, key: &crate::Key) -> bool {
+        self.namespaces.get(&key.namespace()).is_none_or(|namespace| namespace.policy.is_session(key.id()))
+    }
+
     /// Applies one change.
     pub fn apply(&mut self, command: RegionCommand) -> RegionOutcome {
         let sets_policy = matches!(command, RegionCommand::SetNamespace { .. } | RegionCommand::AdoptNamespaces { .. });

@@ -35,6 +35,8 @@ pub struct Rules {
     pub delayed_since: Option<Stamp>,
     /// Whether the command's key had a session then. It does not overwrite one that has replaced that.
     pub had_session: bool,
+    /// Set for a connection's save, unless it follows that connection's delete. If it is held on its way, the leader names its sessions.
+    pub is_guarded: bool,
     /// The lifetime of sessions, and what is recorded of logins and logouts.
     pub logins: LoginRules,
 }

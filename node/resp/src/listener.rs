@@ -55,14 +55,17 @@ async fn accept_all(
     let mut connections = JoinSet::new();
     let mut looks =
         tokio::time::interval_at(sojourn_storage::env::on_timer_grid(tokio::time::Instant::now()), pauses::LOOK_EVERY);
+    let mut is_sweep_due = (0..LOOKS_PER_SWEEP).map(|look| look == 0).cycle();
     loop {
         tokio::select! {
             biased;
             () = &mut shutdown => break,
             _ = looks.tick() => {
                 server.pauses.look();
-                server.buffers.sweep();
-                server.primary.look(&server);
+                if is_sweep_due.next() == Some(true) {
+                    server.buffers.sweep();
+                    server.primary.look(&server);
+                }
             }
             Some(_) = connections.join_next(), if !connections.is_empty() => {}
             accepted = listener.accept() => match accepted {
@@ -90,6 +93,9 @@ async fn accept_all(
     // The other endpoints may drain for longer.
     server.pauses.stop_looking();
 }
+
+/// Slow clients and a new primary are looked for less often than pauses.
+const LOOKS_PER_SWEEP: u32 = 3;
 
 /// What Redis answers to clients beyond its `maxclients`.
 const TOO_MANY: &str = "max number of clients reached";

@@ -105,6 +105,33 @@ fn a_save_that_queued_in_a_frozen_node_does_not_undo_a_logout() {
     assert_eq!(values, ["$-1", "2"]);
 }
 
+/// Too short for an election. Each node is frozen in turn, so the save waits in the socket of a client or of a peer.
+#[test]
+fn a_save_that_a_short_freeze_has_held_does_not_undo_a_logout() {
+    let cluster = &crate::spec_with_defaults("na", 3).dev();
+    for frozen in 0..3 {
+        let (keys, name) = ([0, 1, 2].map(|node| format!("{{a}}{frozen}{node}")), format!("na-{frozen}"));
+        keys.iter().for_each(|key| assert_eq!(cluster.served_at(na(0), &format!("SET {key} alice")), "+OK"));
+        let [mut savers, mut deleters] =
+            [0, 1].map(|next| [0, 1, 2].map(|at| Client::connect(cluster, na((at + next) % 3))));
+        for client in savers.iter_mut().chain(&mut deleters) {
+            client.send("EXISTS {a}");
+            assert_eq!(client.reply(), ":0");
+        }
+        cluster.dev(&["stop", &name]).done();
+        savers.iter_mut().zip(&keys).for_each(|(saver, key)| saver.send(&format!("SET {key} late")));
+        sleep(Duration::from_millis(200));
+        deleters.iter_mut().zip(&keys).for_each(|(deleter, key)| deleter.send(&format!("DEL {key}")));
+        sleep(Duration::from_millis(50));
+        cluster.dev(&["cont", &name]).done();
+        for ((saver, deleter), key) in savers.iter_mut().zip(&mut deleters).zip(&keys) {
+            let (saved, deleted) = (saver.reply(), deleter.reply());
+            assert!((saved == "+OK" || saved.contains(REFUSED)) && deleted == ":1", "{saved}; {deleted}");
+            assert_eq!(cluster.served_at(na(0), &format!("GET {key}")), "$-1", "{key} while {name} was frozen");
+        }
+    }
+}
+
 /// Each request follows the reply to the one before, on two connections of a pool.
 #[test]
 fn writes_that_are_sent_after_a_pause_and_a_delete_are_applied() {

@@ -26,6 +26,7 @@ wire_struct!(Rules {
     @14 delayed_since,
     @14 had_session,
     @14 logins,
+    @15 is_guarded,
 });
 wire_struct!(
     LoginRules { lifetime_ms, protects_logouts, reads_users, records_logins, @15 end_cause },

@@ -265,7 +265,7 @@ fn what_came_later_is_left_out_of_an_earlier_version_or_refused() {
     let rules = Rules { minted_ids: MintedIds::New, ..Policy::default().rules(false) };
     let command = Command { rules, ..command(Op::Increment { by: 1 }) };
     let released = encode_in(FORMAT_VERSION_MIN, &command).expect("the release has it");
-    assert_eq!(released.len() + 11, encode(&command).len());
+    assert_eq!(released.len() + 12, encode(&command).len());
     let without = Command { rules: Rules { minted_ids: MintedIds::default(), ..rules }, ..command.clone() };
     assert_eq!(decode_in(FORMAT_VERSION_MIN, &released), Ok(without));
     let migration = Migration::new(BTreeMap::new(), RegionId(0), 50, 1);

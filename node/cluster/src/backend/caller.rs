@@ -154,11 +154,6 @@ impl Caller {
         (state.sent_after, state.delay())
     }
 
-    /// Whether any of its requests was seen to wait after `time`.
-    pub(crate) fn has_waited_since(&self, time: Instant) -> bool {
-        self.0.lock().waited.iter().any(|waited| *waited > Some(time))
-    }
-
     pub(crate) fn longest_wait(&self) -> Duration {
         self.0.lock().read.elapsed()
     }

@@ -4,6 +4,8 @@
 //! old `SET`, it could bring back a session that was destroyed since. The Redis protocol has no deadlines for requests, so the node
 //! checks whether the client has hung up instead. Not all do, so the requests that have queued also count as waiting.
 
+use super::caller::Delay;
+use sojourn_core::late_saves::WAIT_MIN;
 use sojourn_storage::env::millis;
 use std::{
     sync::atomic::{
@@ -14,38 +16,40 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// How often [`Pauses::look`] is called.
-pub const LOOK_EVERY: Duration = Duration::from_millis(240);
+/// How often [`Pauses::look`] is called. A pause is always noticed if it exceeds this by [`WAIT_MIN`].
+pub const LOOK_EVERY: Duration = Duration::from_millis(80);
 
-/// For how long after a pause the node checks for clients that have hung up.
+/// From this gap between two looks on, a pause is an outage: clients give up, and leaders and leases are lost.
+const OUTAGE_MS_MIN: u64 = 1_000;
+
+/// For how long after such a pause the node checks for clients that have hung up.
 const SETTLE_MS: u64 = 2_000;
 
-/// A shorter gap between two looks is ordinary scheduling.
-const PAUSE_MS_MIN: u64 = 1_000;
+/// Reading what has queued takes this fraction of the pause at most, up to that of the shortest outage.
+const DRAIN_DIVISOR: u64 = 4;
 
 /// Records pauses. Reports none until [`Pauses::look`] has been called for the first time.
 #[derive(Debug)]
 pub struct Pauses {
     origin: Instant,
     looked_ms: AtomicU64,
-    /// In the last pause: when a look was due, and when it came. 0 if there was none.
-    frozen_ms: AtomicU64,
-    resumed_ms: AtomicU64,
+    /// The last pause that was long enough for each [`Delay`]: when a look was due, and when it came. 0 if there was none.
+    last: [[AtomicU64; 2]; 2],
 }
 
 impl Default for Pauses {
     fn default() -> Self {
-        Self { origin: Instant::now(), looked_ms: u64::MAX.into(), frozen_ms: 0.into(), resumed_ms: 0.into() }
+        Self { origin: Instant::now(), looked_ms: u64::MAX.into(), last: Default::default() }
     }
 }
 
 impl Pauses {
     /// Must be called every [`LOOK_EVERY`]. A longer gap between calls is a pause.
     pub fn look(&self) {
-        let now_ms = self.now_ms();
-        if let Some((frozen_ms, resumed_ms)) = self.last_at(now_ms) {
-            self.frozen_ms.store(frozen_ms, Relaxed);
-            self.resumed_ms.store(resumed_ms, Relaxed);
+        let now_ms = self.ms(Instant::now());
+        for delay in [Delay::Outage, Delay::Queue] {
+            let times = self.last_at(now_ms, delay).unwrap_or_default();
+            self.last[delay as usize].iter().zip(times).for_each(|(last, ms)| last.store(ms, Relaxed));
         }
         // Last, so that whoever sees no gap any more finds the pause recorded.
         self.looked_ms.store(now_ms, Release);
@@ -58,48 +62,56 @@ impl Pauses {
 
     /// Whether a client may have hung up during a pause without the node having noticed yet.
     pub fn was_paused_recently(&self) -> bool {
-        let now_ms = self.now_ms();
-        self.last_at(now_ms).is_some_and(|(_, resumed_ms)| now_ms < resumed_ms + SETTLE_MS)
+        let now_ms = self.ms(Instant::now());
+        self.last_at(now_ms, Delay::Outage).is_some_and(|[_, resumed_ms]| now_ms < resumed_ms + SETTLE_MS)
     }
 
-    /// Whether the process has been paused since `time`.
-    pub fn was_paused_since(&self, time: Instant) -> bool {
-        self.last_at(self.now_ms()).is_some_and(|(frozen_ms, _)| time <= self.at(frozen_ms))
+    /// What pauses of the process since `time` amount to.
+    pub fn delay_since(&self, time: Instant) -> Option<Delay> {
+        let now_ms = self.ms(Instant::now());
+        let has_held =
+            |delay: &Delay| self.last_at(now_ms, *delay).is_some_and(|[frozen_ms, _]| time <= self.at(frozen_ms));
+        [Delay::Outage, Delay::Queue].into_iter().find(has_held)
     }
 
     /// The earliest time at which bytes can have been sent that the runtime reports only now. If they may have queued, that is a moment
     /// within the pause: the node knew nothing then that it did not know before.
     pub fn sent_after(&self) -> Instant {
-        self.draining().map_or_else(Instant::now, |(frozen_ms, _)| self.at(frozen_ms))
+        let now = Instant::now();
+        self.draining(now).map_or(now, |(frozen_ms, _)| self.at(frozen_ms))
     }
 
     /// Until when the node reads what has queued during a pause, if it does. Replies wait for that, so that nothing which a client
     /// sends in answer to them is taken for a part of the queue.
     pub fn draining_until(&self) -> Option<Instant> {
-        self.draining().map(|(_, drained_ms)| self.at(drained_ms))
+        self.draining(Instant::now()).map(|(_, drained_ms)| self.at(drained_ms))
     }
 
-    fn draining(&self) -> Option<(u64, u64)> {
-        let now_ms = self.now_ms();
-        let (frozen_ms, resumed_ms) = self.last_at(now_ms)?;
-        Some((frozen_ms, resumed_ms + millis(LOOK_EVERY))).filter(|(_, drained_ms)| now_ms < *drained_ms)
+    fn draining(&self, now: Instant) -> Option<(u64, u64)> {
+        let now_ms = self.ms(now);
+        [Delay::Outage, Delay::Queue].into_iter().find_map(|delay| {
+            let [frozen_ms, resumed_ms] = self.last_at(now_ms, delay)?;
+            let drained_ms = resumed_ms + resumed_ms.saturating_sub(frozen_ms).min(OUTAGE_MS_MIN) / DRAIN_DIVISOR;
+            (now_ms < drained_ms).then_some((frozen_ms, drained_ms))
+        })
     }
 
     /// After a pause, this may run before the next look, so it checks the gap itself too.
-    fn last_at(&self, now_ms: u64) -> Option<(u64, u64)> {
+    fn last_at(&self, now_ms: u64, delay: Delay) -> Option<[u64; 2]> {
         let looked_ms = self.looked_ms.load(Acquire);
-        if now_ms.saturating_sub(looked_ms) >= PAUSE_MS_MIN {
-            return Some((looked_ms + millis(LOOK_EVERY), now_ms));
+        let gap_ms_min = if delay == Delay::Outage { OUTAGE_MS_MIN } else { millis(LOOK_EVERY + WAIT_MIN) };
+        if now_ms.saturating_sub(looked_ms) >= gap_ms_min {
+            return Some([looked_ms + millis(LOOK_EVERY), now_ms]);
         }
-        Some((self.frozen_ms.load(Relaxed), self.resumed_ms.load(Relaxed))).filter(|(frozen_ms, _)| *frozen_ms > 0)
+        Some(self.last[delay as usize].each_ref().map(|ms| ms.load(Relaxed))).filter(|[frozen_ms, _]| *frozen_ms > 0)
     }
 
     fn at(&self, ms: u64) -> Instant {
         self.origin + Duration::from_millis(ms)
     }
 
-    fn now_ms(&self) -> u64 {
-        millis(self.origin.elapsed())
+    fn ms(&self, time: Instant) -> u64 {
+        millis(time - self.origin)
     }
 }
 
@@ -120,7 +132,7 @@ mod tests {
         let pauses = Pauses::default();
         run(&pauses, 3).await;
         let before = Instant::now();
-        assert!(!pauses.was_paused_recently() && !pauses.was_paused_since(before));
+        assert!(!pauses.was_paused_recently() && pauses.delay_since(before).is_none());
         sleep(Duration::from_secs(5)).await;
         (pauses, before)
     }
@@ -128,18 +140,32 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_pause_is_noticed_by_whoever_runs_first() {
         let (pauses, before) = resumed().await;
-        assert!(pauses.was_paused_recently() && pauses.was_paused_since(before));
-        assert!(!pauses.was_paused_since(Instant::now()));
+        assert!(pauses.was_paused_recently() && pauses.delay_since(before) == Some(Delay::Outage));
+        assert!(pauses.delay_since(Instant::now()).is_none());
         pauses.look();
         run(&pauses, 400).await;
-        assert!(!pauses.was_paused_recently() && pauses.was_paused_since(before));
+        assert!(!pauses.was_paused_recently() && pauses.delay_since(before) == Some(Delay::Outage));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_short_pause_is_a_queue_that_soon_drains() {
+        let pauses = Pauses::default();
+        run(&pauses, 3).await;
+        let before = Instant::now();
+        sleep(Duration::from_millis(170)).await;
+        assert_eq!(pauses.delay_since(before), None);
+        sleep(Duration::from_millis(30)).await;
+        pauses.look();
+        assert_eq!(pauses.delay_since(pauses.sent_after()), Some(Delay::Queue));
+        assert_eq!(pauses.draining_until(), Some(before + Duration::from_millis(230)));
+        assert!(!pauses.was_paused_recently());
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_time_after_the_last_look_is_no_pause() {
         let (pauses, before) = resumed().await;
         pauses.stop_looking();
-        assert!(!pauses.was_paused_recently() && !pauses.was_paused_since(before));
+        assert!(!pauses.was_paused_recently() && pauses.delay_since(before).is_none());
     }
 
     #[tokio::test(start_paused = true)]
@@ -147,8 +173,10 @@ mod tests {
         let (pauses, _) = resumed().await;
         // Missed looks follow each other at once.
         (0..20).for_each(|_| pauses.look());
-        assert!(pauses.was_paused_since(pauses.sent_after()));
-        tokio::time::sleep_until(pauses.draining_until().expect("draining")).await;
-        assert!(!pauses.was_paused_since(pauses.sent_after()) && pauses.draining_until().is_none());
+        assert!(pauses.delay_since(pauses.sent_after()) == Some(Delay::Outage));
+        let drained = pauses.draining_until().expect("draining");
+        run(&pauses, 3).await;
+        tokio::time::sleep_until(drained).await;
+        assert!(pauses.delay_since(pauses.sent_after()).is_none() && pauses.draining_until().is_none());
     }
 }

@@ -44,8 +44,8 @@ impl Context {
 
     /// Notes whether a pause of the process has held the request.
     pub fn check_pauses(&mut self, host: &Host) {
-        if host.pauses.was_paused_since(self.sent_after) {
-            self.note_waiting(Delay::Outage);
+        if let Some(delay) = host.pauses.delay_since(self.sent_after) {
+            self.note_waiting(delay);
         }
     }
 }

@@ -14,7 +14,7 @@ use sojourn_storage::env::millis;
 use std::sync::Arc;
 
 /// The format since which commands carry [`Command::based_on`].
-pub(super) const BASED_ON_SINCE: u8 = 15;
+const BASED_ON_SINCE: u8 = 15;
 
 /// The format since which they can say when they began to wait.
 const DELAYED_SINCE: u8 = 14;
@@ -120,50 +120,26 @@ pub(super) fn note_shown(host: &Host, queries: &[Query], answers: &[Option<Answe
 }
 
 /// Adds to a connection's command the sessions that it saves: those that were live when it arrived, if it has waited, and those that
-/// `delayed_read` returns.
+/// `delayed_read` returns. Should it be held later on, its [leader](crate::shards) does the same.
 pub(super) fn name_sessions(
     host: &Host,
     context: &Context,
     command: &mut Command,
     mut delayed_read: impl FnMut(&Key) -> Option<Basis>,
 ) {
-    let sessions = sessions_of(host, context, command, |key, at_arrival| {
-        [context.delay.and_then(|_| at_arrival()), delayed_read(key)]
+    let Some(caller) = &context.caller else { return };
+    let (mut saves, mut follows_delete) = (false, false);
+    command.name_sessions(|key| {
+        let has_deleted = caller.has_deleted(key, context.sent_after);
+        (saves, follows_delete) = (true, follows_delete || has_deleted);
+        let at_arrival = context.delay.filter(|_| !has_deleted).and_then(|_| known_session(host, context, key));
+        [at_arrival, delayed_read(key)].map(|it| it.filter(|_| host.region().is_session(key))).into_iter().flatten()
     });
-    for basis in sessions {
-        if !command.based_on.contains(&basis) {
-            command.based_on.push(basis);
-        }
-    }
-    if !command.based_on.is_empty() && host.written().now() < BASED_ON_SINCE {
+    if host.written().now() >= BASED_ON_SINCE {
+        command.rules.is_guarded = saves && !follows_delete;
+    } else if !command.based_on.is_empty() {
         name_in_earlier_format(host, context, command);
     }
-}
-
-/// The sessions that `choose` returns for the keys that a connection's command saves. It can ask for the one that was live on arrival.
-pub(super) fn sessions_of<I: IntoIterator<Item = Option<Basis>>>(
-    host: &Host,
-    context: &Context,
-    command: &Command,
-    mut choose: impl FnMut(&Key, &dyn Fn() -> Option<Basis>) -> I,
-) -> Vec<Basis> {
-    let (mut sessions, mut deleted) = (Vec::new(), Vec::new());
-    let Some(caller) = &context.caller else { return sessions };
-    command.op.each_step(&command.key, &mut |key, step| {
-        let saved = match step {
-            Op::Run { keys, .. } => &keys[..],
-            step if step.writes_session() => std::slice::from_ref(key),
-            step => return deleted.extend(step.deletes().then_some(key)),
-        };
-        for key in saved {
-            let at_arrival =
-                || (!caller.has_deleted(key, context.sent_after)).then(|| known_session(host, context, key)).flatten();
-            let chosen = choose(key, &at_arrival).into_iter().flatten().filter(|_| is_session(host, key));
-            // Some clients save by deleting and writing again, so each of their saves replaces the session.
-            sessions.extend(chosen.map(|it| if deleted.contains(&key) { Basis { deadline: 0, ..it } } else { it }));
-        }
-    });
-    sessions
 }
 
 /// Notes what writes have read that an outage has delayed, such as `GETEX` or a transaction with a `GET`. Their outcomes name no
@@ -193,19 +169,10 @@ pub(super) fn note_reading_writes(host: &Host, context: &Context, commands: &[Co
     }
 }
 
-/// Whether a key's namespace counts it among its sessions.
-fn is_session(host: &Host, key: &Key) -> bool {
-    host.region().namespaces.get(&key.namespace()).is_none_or(|namespace| namespace.policy.is_session(key.id()))
-}
-
 /// The session that this node knew under `key` when the request arrived.
 fn known_session(host: &Host, context: &Context, key: &Key) -> Option<Basis> {
-    match replica(host, key).map_or(Known::Nothing, |sessions| sessions.known_at(context.sent_after, key)) {
-        Known::Session(session) => Some(session),
-        Known::NoSession => None,
-        // Without a version to name, the node's own clock is all there is.
-        Known::Nothing => Some(Basis::since(key, arrival_stamp(host, context) + 1)),
-    }
+    let known = replica(host, key).map_or(Known::Nothing, |sessions| sessions.known_at(context.sent_after, key));
+    known.session(key, arrival_stamp(host, context))
 }
 
 fn arrival_stamp(host: &Host, context: &Context) -> Stamp {
@@ -245,6 +212,6 @@ fn deleted_keys(command: &Command, now: Stamp) -> Vec<&Key> {
     deleted
 }
 
-pub(super) fn replica(host: &Host, key: &Key) -> Option<Arc<Sessions>> {
+fn replica(host: &Host, key: &Key) -> Option<Arc<Sessions>> {
     host.sessions(host.agreed()?.slots.shard(key.slot()))
 }

@@ -27,22 +27,19 @@ pub mod reply;
 pub(crate) mod route;
 pub mod shard_report;
 pub mod store;
-mod travelling_saves;
 pub(crate) mod user_sessions;
 
 use crate::{
-    backend::{Early, Few, Read, Results, Unavailable, caller::Caller, only},
+    backend::{Early, Few, Read, Unavailable, caller::Caller, only},
     routing::{Deadline, ForwardScope},
 };
 use context::Context;
 use encode::{Codec, writes::needs_codec};
 use late_saves::Awaited;
 use reply::{Observer, Reply};
-use route::Report;
 use sojourn_core::{Answer, Command, Outcome};
 use std::sync::Arc;
 use store::Store;
-use travelling_saves::TravellingSaves;
 
 /// A region as clients know it, seen from one of its nodes. Cheap to clone.
 #[derive(Clone)]
@@ -84,52 +81,28 @@ impl Pipeline {
         mut commands: Vec<Command>,
         early: Option<Early<Outcome>>,
     ) -> Vec<Result<Outcome, Unavailable>> {
-        let (store, reply) = (&self.codec.store, Reply::to_writes(self.observer.as_deref(), &commands));
-        let mut context = self.context();
-        let awaited = Awaited::of_writes(&store.host, &mut context, &mut commands);
-        let travelling = TravellingSaves::name(&store.host, &context, &mut commands);
-        let early = early.as_ref().map(|early| {
-            |at, outcome| {
-                if !travelling.may_repeat(at, &outcome) {
-                    early(at, outcome);
-                }
-            }
-        });
-        let mut outcomes = self.route_writes(&context, &reply, commands, early.as_ref().map(|early| early as _)).await;
-        let (positions, again): (Vec<_>, Vec<_>) = travelling.to_repeat(&context, &outcomes).into_iter().unzip();
-        if !again.is_empty() {
-            let repeated = Box::pin(self.route_writes(&context, &Reply::to_writes(None, &again), again, None)).await;
-            positions.into_iter().zip(repeated).for_each(|(at, outcome)| outcomes[at] = outcome);
-        }
-        awaited.note_outcomes(&store.host, &context, &outcomes);
-        reply.finish_writes(store, &outcomes).await;
-        outcomes
-    }
-
-    /// Takes writes through the stages that they need. The outcomes are decoded.
-    async fn route_writes(
-        &self,
-        context: &Context,
-        reply: &Reply<'_>,
-        mut commands: Vec<Command>,
-        early: Report<'_, Outcome>,
-    ) -> Results<Outcome> {
-        let (codec, Store { host, migration, route, .. }) = (&self.codec, &self.codec.store);
-        if let Some(error) = host.refusal_without_data() {
+        let (codec, reply) = (&self.codec, Reply::to_writes(self.observer.as_deref(), &commands));
+        let (store @ Store { host, migration, route, .. }, mut context) = (&codec.store, self.context());
+        let awaited = Awaited::of_writes(host, &mut context, &mut commands);
+        let outcomes = if let Some(error) = host.refusal_without_data() {
             vec![Err(if context.caller.is_some() { error.of_write(false) } else { error }); commands.len()]
         } else if needs_codec(&host.region(), &mut commands) {
-            Box::pin(Self::within(codec.clone(), context).write_encoded(commands)).await
+            Box::pin(Self::within(codec.clone(), &context).write_encoded(commands)).await
         } else if migration.takes_writes(&commands) {
-            reply.decode_outcomes(codec, 0, Box::pin(migration.write(context, commands)).await)
+            reply.decode_outcomes(codec, 0, Box::pin(migration.write(&context, commands)).await)
         } else {
-            let early =
-                early.map(|early| |at, outcome| early(at, only(reply.decode_outcomes(codec, at, vec![outcome]))));
+            let early = early
+                .as_ref()
+                .map(|early| |at, outcome| early(at, only(reply.decode_outcomes(codec, at, vec![outcome]))));
             reply.decode_outcomes(
                 codec,
                 0,
-                route.write(context, commands, early.as_ref().map(|early| early as _)).await,
+                route.write(&context, commands, early.as_ref().map(|early| early as _)).await,
             )
-        }
+        };
+        awaited.note_outcomes(host, &context, &outcomes);
+        reply.finish_writes(store, &outcomes).await;
+        outcomes
     }
 
     async fn run_reads(

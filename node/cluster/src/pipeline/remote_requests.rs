@@ -114,7 +114,7 @@ impl RemoteRequests {
             return reply.refuse(ISOLATED);
         }
         let region = reply.region();
-        if reply.raw.is_late() {
+        if reply.raw.transit().is_late {
             // Nothing was written, and the sender tries again at once if the write is not too old for it.
             let refused = Unavailable::Overloaded { requests_max: COMMANDS_UNDER_WAY_MAX.into() };
             let told: Vec<_> = commands.iter().map(|_| WireResult::<Outcome>(Err(refused.clone()))).collect();

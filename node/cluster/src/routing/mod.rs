@@ -168,6 +168,12 @@ impl SessionRouter {
         Deadline::of_attempt(&self.env)
     }
 
+    /// When an attempt was due at this node, if it has been held. Asking another region is no wait.
+    pub(crate) fn overdue_since(&self, deadline: Deadline) -> Option<Instant> {
+        let usual = || self.regions.client().map_or(Duration::MAX, |it| it.directory.health.timing().usual_request());
+        deadline.overdue_since(usual)
+    }
+
     fn has_passed(&self, deadline: Deadline) -> bool {
         deadline.left(|limit| self.scale(limit)).is_zero()
     }

@@ -3,13 +3,16 @@
 //! Once a deadline has passed, no layer retries or waits any more. Work that makes progress is not cancelled, so a queue causes no errors.
 
 use bytes::{Buf, Bytes};
-use sojourn_core::{Bug, state::REPEATED_MS_MAX, timing::ATTEMPT};
+use sojourn_core::{Bug, late_saves::WAIT_MIN, state::REPEATED_MS_MAX, timing::ATTEMPT};
 use sojourn_storage::env::Env;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// The format since which calls carry it.
 pub(super) const SENT_SINCE: u8 = 14;
+
+/// The format since which they also say for how long earlier calls of the attempt were held.
+const HELD_SINCE: u8 = 15;
 
 /// See the module's documentation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,12 +22,14 @@ pub struct Deadline {
     /// The start of the limit is kept apart from its length, which grows if links slow down meanwhile.
     began: Instant,
     limit: Option<Duration>,
+    /// What the attempt has lost between nodes. It does not count against the limit, or a backlog would cause errors.
+    held: Duration,
 }
 
 impl Deadline {
     /// That of a request that begins now. It has no limit until it meets an outage, since it may queue behind a bulk load.
     pub(crate) fn open(env: &Env) -> Self {
-        Self { received: env.clock.boot(), began: Instant::now(), limit: None }
+        Self { received: env.clock.boot(), began: Instant::now(), limit: None, held: Duration::ZERO }
     }
 
     /// That of a single attempt that begins now.
@@ -73,17 +78,24 @@ impl Deadline {
         env.clock.boot().saturating_sub(self.received)
     }
 
+    /// When the attempt was due at this node, if it has been held: between nodes, or by steps that took longer than is `usual`.
+    pub(crate) fn overdue_since(self, usual: impl FnOnce() -> Duration) -> Option<Instant> {
+        let age = self.began.elapsed();
+        (self.held >= WAIT_MIN || age >= WAIT_MIN && age > usual()).then(|| self.began.checked_sub(self.held))?
+    }
+
     /// Whether a write may still be sent. After a long suspend, no shard would remember that it has applied it.
     pub(crate) fn allows_write(self, env: &Env) -> bool {
         let age = if env.planted_bugs.has(Bug::TriesOutliveSuspends) { self.began.elapsed() } else { self.age(env) };
         age < Duration::from_millis(REPEATED_MS_MAX)
     }
 
-    /// Clocks differ between nodes, so an attempt's deadline is sent as its age and its length, in ms.
-    pub(super) fn encode(deadline: Option<Self>) -> [[u8; 2]; 2] {
-        let attempt = deadline.map(Self::next_attempt).and_then(|it| Some([it.began.elapsed(), it.limit?]));
-        let times = attempt.unwrap_or([Duration::ZERO, ATTEMPT]);
-        times.map(|time| u16::try_from(time.as_millis()).unwrap_or(u16::MAX).to_le_bytes())
+    /// Clocks differ between nodes, so an attempt's deadline is sent as its age, its length and its loss, in ms.
+    pub(super) fn encode(version: u8, deadline: Option<Self>, buffer: &mut [[u8; 2]; 3]) -> &[u8] {
+        let attempt = deadline.map(Self::next_attempt).and_then(|it| Some([it.began.elapsed(), it.limit?, it.held]));
+        let times = attempt.unwrap_or([Duration::ZERO, ATTEMPT, Duration::ZERO]);
+        *buffer = times.map(|time| u16::try_from(time.as_millis()).unwrap_or(u16::MAX).to_le_bytes());
+        buffer[..if version >= HELD_SINCE { 3 } else { 2 }].as_flattened()
     }
 }
 
@@ -92,17 +104,20 @@ impl Deadline {
 pub(super) struct SentDeadline {
     began: Instant,
     limit: Duration,
+    held: Duration,
 }
 
 impl SentDeadline {
-    pub fn take(body: &mut Bytes) -> Option<Self> {
+    /// Takes it off the front of a call that was itself `held` for so long.
+    pub fn take(version: u8, body: &mut Bytes, held: Duration) -> Option<Self> {
         let mut next = || Some(Duration::from_millis(body.try_get_u16_le().ok()?.into()));
         let (age, limit, now) = (next()?, next()?, Instant::now());
-        Some(Self { began: now.checked_sub(age).unwrap_or(now), limit })
+        let held = if version >= HELD_SINCE { held + next()? } else { held };
+        Some(Self { began: now.checked_sub(age).unwrap_or(now), limit, held })
     }
 
     pub fn received(self, env: &Env) -> Deadline {
-        Deadline { received: env.clock.boot(), began: self.began, limit: Some(self.limit) }
+        Deadline { received: env.clock.boot(), began: self.began, limit: Some(self.limit), held: self.held }
     }
 }
 
@@ -112,13 +127,29 @@ mod tests {
     use sojourn_storage::env::simulated::{ManualClock, SimulatedDisk, VirtualEnv};
     use std::sync::Arc;
 
+    fn forward(env: &Env, deadline: Deadline, held_ms: u64) -> Deadline {
+        let mut sent = Bytes::copy_from_slice(Deadline::encode(HELD_SINCE, Some(deadline), &mut Default::default()));
+        SentDeadline::take(HELD_SINCE, &mut sent, Duration::from_millis(held_ms)).expect("complete").received(env)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_attempt_is_overdue_by_what_all_its_calls_have_lost() {
+        let (env, usual) = (VirtualEnv::on(&SimulatedDisk::new(1)), || Duration::from_millis(500));
+        let overdue_ms = |deadline: Deadline| deadline.overdue_since(usual).map(|due| due.elapsed().as_millis());
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let first = forward(&env, Deadline::open(&env), 60);
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        assert_eq!([0, 50].map(|held_ms| overdue_ms(forward(&env, first, held_ms))), [None, Some(410)]);
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        assert_eq!(overdue_ms(first), Some(660));
+    }
+
     #[tokio::test(start_paused = true)]
     async fn peers_get_only_what_is_left() {
         let env = VirtualEnv::on(&SimulatedDisk::new(1));
         let left_after = async |seconds, deadline| {
             tokio::time::sleep(Duration::from_secs(seconds)).await;
-            let mut sent = Bytes::copy_from_slice(Deadline::encode(Some(deadline)).as_flattened());
-            SentDeadline::take(&mut sent).expect("complete").received(&env).left(|limit| limit).as_secs()
+            forward(&env, deadline, 0).left(|limit| limit).as_secs()
         };
         let limited = Deadline::open(&env).ending_in(Duration::from_secs(9));
         assert_eq!(

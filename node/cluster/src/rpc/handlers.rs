@@ -35,7 +35,10 @@ impl Handlers {
     ) {
         let state = state.clone();
         let decoding = move |from, version, mut body, raw: Reply| {
-            let deadline = call.has_deadline(version).then(|| SentDeadline::take(&mut body)).flatten();
+            let deadline = call
+                .has_deadline(version)
+                .then(|| SentDeadline::take(version, &mut body, raw.transit().held))
+                .flatten();
             match Q::decode(version, body) {
                 Ok(request) => {
                     handler(&state, request, Responder { from, version, deadline, raw, encoding: PhantomData })

@@ -95,8 +95,9 @@ impl Peers {
         (deadline, body): (Option<Deadline>, &[u8]),
         timeout: T,
     ) -> impl Future<Output = Result<A::Value, RpcError>> + Send + use<Q, A, T> {
-        let deadline = call.has_deadline(version).then(|| Deadline::encode(deadline));
-        let parts = [deadline.as_ref().map_or(&[][..], |deadline| deadline.as_flattened()), body];
+        let mut buffer = Default::default();
+        let parts =
+            [if call.has_deadline(version) { Deadline::encode(version, deadline, &mut buffer) } else { &[] }, body];
         let response = self.transport(version, call).call_within(to, call.lane, call.number, &parts, timeout);
         response.map(move |bytes| A::decode(version, bytes?).map_err(RpcError::Decode))
     }

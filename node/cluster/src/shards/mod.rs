@@ -2,6 +2,7 @@
 
 pub(crate) mod extensions;
 pub mod geo_acks;
+mod held_saves;
 pub(crate) mod pending_logouts;
 pub mod staleness;
 pub(crate) mod use_counts;

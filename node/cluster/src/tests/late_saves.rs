@@ -54,7 +54,7 @@ async fn behind_primary() -> World {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_save_that_has_not_waited_is_applied_once_and_in_order_although_the_replica_is_behind() {
+async fn a_save_that_has_not_waited_is_applied_although_the_replica_is_behind() {
     let world = behind_primary().await;
     let pipeline = world.node(1).pipeline().for_caller(Caller::default()).expect("a pipeline");
     let early = Box::new(|_, outcome| assert_eq!(outcome, Ok(Outcome::Done)));
@@ -93,4 +93,29 @@ async fn a_waiting_save_follows_its_own_delete_whatever_reads_are_pipelined_with
     assert_eq!(pipeline.write_one(Command { op: Op::Destroy, ..set(7, 0) }).await, Ok(Outcome::Count(1)));
     caller.note_reads([&key(7)].into_iter());
     assert_eq!(pipeline.write_one(set(7, 2)).await, Ok(Outcome::Done));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_save_that_is_held_on_its_way_to_the_leader_means_the_session_of_the_time_when_it_was_due() {
+    let world = World::founded(76, 3).await;
+    let connect = |node| world.node(node).pipeline().for_caller(Caller::default()).expect("a pipeline");
+    assert_eq!(connect(1).write(vec![set(7, 1), set(8, 1)]).await, vec![Ok(Outcome::Done); 2]);
+    for (number, is_deleted_first) in [(7, false), (8, true)] {
+        let shard = world.node(1).host.region().slots.shard(key(number).slot());
+        let leader = world.node(1).store.route.leader(shard).expect("elected");
+        let follower = NodeId(leader.0 % 3 + 1);
+        let log_out = async || connect(leader.0).write_one(Command { op: Op::Destroy, ..set(number, 0) }).await;
+        world.network.hush(follower, leader, true);
+        if is_deleted_first {
+            assert_eq!(log_out().await, Ok(Outcome::Count(1)));
+        }
+        let heal = async {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            assert_eq!(log_out().await, Ok(Outcome::Count((!is_deleted_first).into())));
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            world.network.hush(follower, leader, false);
+        };
+        let (saved, ()) = futures::join!(connect(follower.0).write(vec![set(number, 2)]), heal);
+        assert_eq!(saved, [Ok(if is_deleted_first { Outcome::Done } else { Outcome::Refused(Refusal::Destroyed) })]);
+    }
 }

@@ -37,6 +37,7 @@ pub use handshake::{Greeting, Identity, Purpose, frame_format, read_message};
 pub use link_health::{LinkHealth, LinkState};
 pub use packet_loss::PacketLoss;
 pub use packet_size::PacketSize;
+pub use peer_clocks::Transit;
 pub use proxy::{OutboundProxy, read_head};
 pub use remote_roster::{RemoteIdentity, RemoteRoster, Traffic, UnknownRemote};
 pub use reply::Reply;

@@ -4,6 +4,7 @@ use super::{
     Lane, Rpc,
     frame::Kind,
     pages::{PAGES_SINCE, WORKING},
+    peer_clocks::Transit,
     rpc::WAITED,
 };
 use crate::trace::{self, Served, TraceContext};
@@ -21,7 +22,7 @@ pub struct Reply {
     pub(super) to: NodeId,
     pub(super) lane: Lane,
     pub(super) call: u64,
-    pub(super) is_late: bool,
+    pub(super) transit: Transit,
     pub(super) version: Option<u8>,
     pub(super) asked: Option<TraceContext>,
 }
@@ -39,10 +40,9 @@ impl Reply {
         self.version
     }
 
-    /// Whether the request may have been on its way for so long that the answer to an earlier copy of it is forgotten.
-    /// Then it must not change anything that it may have changed before.
-    pub fn is_late(&self) -> bool {
-        self.is_late
+    /// How long the request was on its way.
+    pub fn transit(&self) -> Transit {
+        self.transit
     }
 
     /// Awaits work whose time grows with the size of the answer, and keeps the call from timing out meanwhile.

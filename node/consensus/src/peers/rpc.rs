@@ -5,7 +5,7 @@ use super::{
     frame::{self, Kind, Message},
     links::{LinkOptions, Links},
     pages::{Inbox, PAGE, PAGED, PAGES_AT_ONCE, PAGES_SINCE, Transfer, WORKING},
-    peer_clocks::{self, PeerClocks},
+    peer_clocks::{self, PeerClocks, Transit},
     pending_calls::PendingCalls,
     remote_roster::RemoteRoster,
     send_queue::{SendQueue, send_frames},
@@ -479,7 +479,7 @@ impl Inner {
         let service = self.service.lock().clone();
         let rpc = Rpc { inner: self.clone(), version: None, own_region: None };
         // Earlier versions do not say.
-        let (mut is_late, mut version) = (false, None);
+        let (mut transit, mut version) = (Transit::default(), None);
         let (mut asked, mut waited, mut paged) = (None, None, None::<Bytes>);
         let body_of = |paged: Option<Bytes>, (call, is_answer), body| match paged {
             Some(notice) => self.pages.take(Transfer { peer: from, call, is_answer }, &notice),
@@ -498,7 +498,7 @@ impl Inner {
                 }
                 Ok(Some(Message::Request { call, service: number, body })) => {
                     let asked = asked.take();
-                    let reply = Reply { rpc: Some(rpc.clone()), to: from, lane, call, is_late, version, asked };
+                    let reply = Reply { rpc: Some(rpc.clone()), to: from, lane, call, transit, version, asked };
                     match (&service, body_of(paged.take(), (call, false), body)) {
                         (_, None) => reply.refuse("pages of the request are missing"),
                         (_, Some(page)) if number == PAGE => self.receive_page(from, page, reply),
@@ -507,7 +507,7 @@ impl Inner {
                     }
                 }
                 Ok(Some(Message::Notice { service: peer_clocks::HEAD, body })) => {
-                    is_late = self.clocks.is_late(from, &body);
+                    transit = self.clocks.transit(from, &body);
                 }
                 Ok(Some(Message::Notice { service: WRITTEN_IN, body })) => version = body.first().copied(),
                 Ok(Some(Message::Notice { service: TRACED, body })) => asked = TraceContext::of_bytes(&body),
@@ -518,7 +518,7 @@ impl Inner {
                 Ok(Some(Message::Notice { service: PAGED, body })) => paged = Some(body),
                 Ok(Some(Message::Notice { service: WAITED, body })) => waited = Some(body),
                 Ok(Some(Message::Notice { service: number, body })) => {
-                    let reply = Reply { rpc: None, to: from, lane, call: 0, is_late, version, asked: None };
+                    let reply = Reply { rpc: None, to: from, lane, call: 0, transit, version, asked: None };
                     if let Some(service) = &service {
                         service.handle(from, number, body, reply);
                     }

@@ -1,7 +1,7 @@
 //! Applies the rule of [`crate::late_saves`], and the one on clocks that entries of format 14 carry.
 
 use super::{Edition, State, apply_context::ApplyContext};
-use crate::{Condition, Key, Life, Op, Record, Refusal, Rules, Stamp, ids::NEVER, late_saves::Basis};
+use crate::{Command, Condition, Key, Life, Op, Record, Refusal, Rules, Stamp, ids::NEVER, late_saves::Basis};
 
 impl Record {
     /// Whether it was deleted after `time`. A session that has expired may start again.
@@ -11,6 +11,11 @@ impl Record {
 }
 
 impl State {
+    /// Whether a command would bring back a session that it names.
+    pub fn has_late_save(&self, Command { key, op, based_on, .. }: &Command) -> bool {
+        any_step(key, op, |key, step| self.is_late(based_on, key, step))
+    }
+
     /// The rules under which a single late save is refused. A ban answers it first, and without an error.
     pub(super) fn rules_if_late(&self, rules: Rules, based_on: &[Basis], key: &Key, op: &Op) -> Rules {
         let is_late = match rules.delayed_since {

@@ -17,7 +17,7 @@ pub struct Arrivals {
 impl Arrivals {
     pub fn new(pauses: &Pauses) -> Self {
         let sent_after = pauses.sent_after();
-        Self { marks: [(0, sent_after)].into(), has_queued: pauses.was_paused_since(sent_after) }
+        Self { marks: [(0, sent_after)].into(), has_queued: pauses.delay_since(sent_after).is_some() }
     }
 
     /// Notes that the socket had nothing beyond `offset` until now.

@@ -260,24 +260,29 @@ fn a_save_that_a_short_cut_holds_on_its_way_undoes_no_logout() {
             let (key, at_home) = (format!("{{{number}}}"), User::at(run, home));
             at_home.send(&format!("SET {key} old EX 3600")).await;
             run.until(run.scenario.fault_at + Duration::from_millis(20)).await;
-            let late = async {
-                let traveller = Connection::new(run, cut_off);
-                for command in save.replace("key", &key).split(';') {
-                    drop(traveller.attempt(Operation::Write, Home::In(home), command).await);
-                }
-            };
+            let (traveller, save) = (Connection::new(run, cut_off), save.replace("$", &key));
+            let late =
+                join_all(save.split(';').map(|command| traveller.attempt(Operation::Write, Home::In(home), command)));
             let log_out = async {
-                sleep(Duration::from_millis(200)).await;
+                sleep(Duration::from_millis(100)).await;
                 assert_eq!(at_home.send(&format!("DEL {key}")).await, "1");
             };
             futures::join!(late, log_out);
             at_home.send(&format!("GET {key}")).await
         };
-        let saves = ["SET key late EX 3600", "MULTI;INCR keyviews;SET key late EX 3600;EXEC"];
-        assert_eq!(join_all(saves.into_iter().enumerate().map(user)).await, ["", ""]);
+        let saves = [
+            "SET $ late EX 3600",
+            "MULTI;INCR $views;SET $ late EX 3600;EXEC",
+            "SET $ late EX 3600;SET $ later EX 3600;DEL $lock",
+            "EVAL return(redis.call('set',KEYS[1],'late')) 1 $",
+            "DEL $;SET $ own EX 3600",
+        ];
+        assert_eq!(join_all(saves.into_iter().enumerate().map(user)).await, ["", "", "", "", "own"]);
     };
-    let configure = |scenario: &mut Scenario| {
-        (scenario.lasts, scenario.delay) = (Some(Duration::from_millis(1_700)), Duration::from_millis(40));
-    };
-    play_script(Fault::RegionPartitioned, configure, script);
+    for cut_ms in [300, 500, 1_700] {
+        let configure = |scenario: &mut Scenario| {
+            (scenario.lasts, scenario.delay) = (Some(Duration::from_millis(cut_ms)), Duration::from_millis(40));
+        };
+        play_script(Fault::RegionPartitioned, configure, script);
+    }
 }

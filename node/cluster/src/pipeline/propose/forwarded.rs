@@ -78,7 +78,7 @@ impl ShardLeader {
         (shard, batch): (ShardId, WriteBatch),
         reply: Responder<FromLeader<Vec<Outcome>>>,
     ) {
-        if reply.raw.is_late() {
+        if reply.raw.transit().is_late {
             // Nothing was written, and the sender tries again at once if the write is not too old for it.
             return reply.send(&Err(WriteError::Overloaded));
         }

@@ -2,7 +2,7 @@
 //! the forwarded write, and the sender then applies it itself.
 //!
 //! If the tombstone cannot move at the moment, or other regions use the key too, the session is created where it is, unless
-//! residency forbids that.
+//! residency forbids that. A late save is refused where it is.
 
 use super::ShardLeader;
 use crate::{
@@ -39,7 +39,8 @@ pub(super) fn reused_ids(
             && router.shard_leases(held).contention.lock().has_rival(key, caller, router.leases.now_ms())
     };
     let all = batch.commands();
-    let commands = Vec::from_iter(all.iter().filter(|command| command.replaces() || !is_shared(&command.key)));
+    let in_time = all.iter().filter(|command| !sessions.audit(|state| state.has_late_save(command)));
+    let commands = Vec::from_iter(in_time.filter(|command| command.replaces() || !is_shared(&command.key)));
     let mut reused: BTreeSet<Key> =
         sessions.audit(|state| commands.iter().flat_map(|command| state.reused_ids(command, now)).cloned().collect());
     reused.retain(|key| router.moves_keys(key) && router.acting(caller, key) == Some(caller));

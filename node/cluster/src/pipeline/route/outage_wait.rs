@@ -95,7 +95,7 @@ impl<'a> OutageWait<'a> {
         // A node that has not been answered since its pause has only requests from before its end.
         if self.caller.is_some()
             && host.connectivity() == Connectivity::Isolated
-            && host.pauses.was_paused_since(context.sent_after)
+            && host.pauses.delay_since(context.sent_after) == Some(Delay::Outage)
         {
             // A logout must not fail with a save that it makes harmless.
             let deleted = BTreeSet::from_iter(commands.iter().filter(|it| it.op.deletes()).map(|it| &it.key));

@@ -10,7 +10,7 @@ use super::{
     sharing::{Flush, Shared},
 };
 use crate::{
-    backend::{Few, Read, Results, Unavailable},
+    backend::{Few, Read, Results, Unavailable, caller::Delay},
     pipeline::{
         context::Context,
         late_saves::{Awaited, note_shown},
@@ -65,8 +65,8 @@ impl ShardRouter {
         let answers = Box::pin(wait.attempt(&self, Deadline::open(&self.host.env), None, once)).await;
         let failed = matches!(answers, Err(WriteError::NotLeader | WriteError::Stopped)).then_some(wait);
         // Reads that a pause has held are repeated, since their connections have to know that.
-        let mut answers =
-            answers.ok().filter(|_| !self.host.pauses.was_paused_since(began)).unwrap_or_default().into_iter();
+        let is_prompt = self.host.pauses.delay_since(began) != Some(Delay::Outage);
+        let mut answers = answers.ok().filter(|_| is_prompt).unwrap_or_default().into_iter();
         batch.respond(queries.into_iter().map(|query| match answers.next().flatten() {
             Some(Answer::SlotMoved { .. } | Answer::Withheld(_)) | None => {
                 Shared::HandedBack(query, failed.clone().map(Box::new))

@@ -61,7 +61,7 @@ impl ShardRouter {
         let scope = if self.host.router.get().is_some() { ForwardScope::Immediate } else { ForwardScope::World };
         let room = self.backpressure.room(shard, &commands, &batch, true).now_or_never().and_then(Result::ok);
         let (mut outcomes, mut failed) = (Vec::new().into_iter(), None);
-        if let Some(room) = room.filter(|_| !commands.is_empty() && !self.host.pauses.was_paused_since(began)) {
+        if let Some(room) = room.filter(|_| !commands.is_empty() && self.host.pauses.delay_since(began).is_none()) {
             let once = |lead, deadline| self.write_once((shard, lead), scope, &batch, deadline);
             match Box::pin(wait.attempt(&self, Deadline::open(&self.host.env), Some(batch.bytes().len()), once)).await {
                 Ok(written) => (outcomes, ()) = (written.into_iter(), room.served()),

@@ -52,7 +52,7 @@ impl ShardRouter {
         let _ticket = self.request_ids.name_by(&mut commands, |command| region.slots.shard(command.key.slot()));
         let (in_flight, mut shared_attempt) = (self.shared_writes.enter(), None);
         if let Some(lane) = in_flight.should_join().then(|| self.lane_of_writes(context, &commands)).flatten() {
-            let flush = |batch| self.clone().flush_writes(lane.0, context.sent_after, batch);
+            let flush = |batch| self.clone().flush_writes(lane.0, context.deadline.began(), batch);
             match in_flight.join(lane, commands.remove(0), flush).await {
                 Shared::Served(outcome) => return vec![Ok(outcome)],
                 Shared::Lost => {
