@@ -147,6 +147,23 @@ fn an_invalidated_entry_must_not_return() {
 }
 
 #[test]
+fn a_refill_may_be_refused_only_after_a_read_that_a_failover_has_delayed() {
+    let refused = |app, seen_after_s, error: &str| {
+        let fill = using(5.0, &[], &[(&[Change::Set("cache", 1)], Outcome::Acknowledged)]);
+        let refill = Page { seen_after_s, error: Some(error.to_owned()), ..using(12.0, &[("cache", 1)], &[]) };
+        Session { app, ..user(Habit::Stays, &[fill, refill]) }
+    };
+    let (late, failover) = ("a session with this id was destroyed", Contract::WAIT_OR_FAIL_OVER);
+    assert_eq!(forbidden(refused(App::Cache, 2.0, late), failover), []);
+    assert_eq!(forbidden(refused(App::Cache, 2.0, late), Contract::WAIT), [FailedPage]);
+    for session in
+        [refused(App::Cache, 0.01, late), refused(App::Cache, 2.0, "timeout"), refused(App::Index, 2.0, late)]
+    {
+        assert_eq!(forbidden(session, failover), [FailedPage]);
+    }
+}
+
+#[test]
 fn an_overload_may_refuse_saves_but_no_read_or_logout() {
     let refused = |action| user(Habit::Stays, &[failed(page(12.0, action, &[0]), Outcome::NotApplied)]);
     assert_eq!(forbidden(refused(Save(1)), Contract::OVERLOAD), [FailedPage]);
