@@ -7,7 +7,7 @@ use super::{
     operator::{Operator, SETTLE_TIMEOUT, poll},
     topology::{Host, REGIONS},
 };
-use anyhow::{Context, ensure};
+use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
 use parking_lot::Mutex;
 use rustix::process::Signal;
@@ -43,7 +43,7 @@ pub struct Cluster {
 
 impl Cluster {
     /// Creates the certificates and disks. No node runs yet.
-    pub fn prepare(network: Arc<Network>, program: &Path, mounts: Option<mounts::Private>) -> anyhow::Result<Self> {
+    pub fn prepare(network: Arc<Network>, program: &Path, mounts: Option<mounts::Private>) -> Result<Self> {
         network.reset()?;
         let mut cluster = Self {
             network,
@@ -69,7 +69,7 @@ impl Cluster {
     }
 
     /// Starts the first region alone and uses it. Then adds the others as `docs/operate/regions.md` says, and makes failover automatic.
-    pub async fn grow(&mut self) -> anyhow::Result<()> {
+    pub async fn grow(&mut self) -> Result<()> {
         let (operator, first) = (Operator(self.network.clone()), Vec::from_iter(self.network.hosts_of(0)));
         self.is_single_region = true;
         self.start(&first)?;
@@ -96,7 +96,7 @@ impl Cluster {
     }
 
     /// Starts those that are down.
-    pub fn start(&self, hosts: &[Host]) -> anyhow::Result<()> {
+    pub fn start(&self, hosts: &[Host]) -> Result<()> {
         for &host in hosts.iter().filter(|host| self.hosts().contains(host) && !self.is_running(**host)) {
             // With a session of its own, a node gets its own share of the CPU where the kernel groups processes by session.
             let mut launch = Launch::new(host.to_string(), "setsid", self.directory.path())
@@ -111,33 +111,32 @@ impl Cluster {
         Ok(())
     }
 
-    pub fn kill(&self, hosts: &[Host]) -> anyhow::Result<()> {
+    /// Kills nodes, and starts them again after the `outage`.
+    pub async fn kill_during(&self, hosts: &[Host], outage: impl Future<Output = Result<()>>) -> Result<()> {
         // All at once, before any is waited for.
         self.signal(hosts, Signal::KILL)?;
         self.processes.lock().retain(|host, _| !hosts.contains(host));
-        Ok(())
+        outage.await.and_then(|()| self.start(hosts))
     }
 
     /// Signals those that run.
-    pub fn signal(&self, hosts: &[Host], signal: Signal) -> anyhow::Result<()> {
-        hosts
-            .iter()
-            .filter(|host| self.is_running(**host))
-            .try_for_each(|host| self.processes.lock()[host].signal(signal))
+    pub fn signal(&self, hosts: &[Host], signal: Signal) -> Result<()> {
+        let mut running = hosts.iter().filter(|host| self.is_running(**host));
+        running.try_for_each(|host| self.processes.lock()[host].signal(signal))
     }
 
     /// Sends SIGTERM, and waits for a clean exit.
-    pub async fn stop(&self, host: Host) -> anyhow::Result<()> {
+    pub async fn stop(&self, host: Host) -> Result<()> {
         let mut child = self.processes.lock().remove(&host).with_context(|| format!("node {host} is down"))?;
         tokio::task::spawn_blocking(move || child.terminate(STOP_TIMEOUT)).await?
     }
 
-    pub fn set_clock(&self, host: Host, ahead_ms: i64) -> anyhow::Result<()> {
+    pub fn set_clock(&self, host: Host, ahead_ms: i64) -> Result<()> {
         Ok(fs::write(self.file(&format!("{host}.clock")), ahead_ms.to_string())?)
     }
 
     /// Delays each sync of a node by 5 s, until the result is dropped.
-    pub async fn stall_syncs(&self, host: Host) -> anyhow::Result<Child> {
+    pub async fn stall_syncs(&self, host: Host) -> Result<Child> {
         let id = self.processes.lock().get(&host).with_context(|| format!("node {host} is down"))?.id();
         let words = format!("-f -o /dev/null -e trace=fsync,fdatasync -e inject=fsync,fdatasync:delay_exit=5s -p {id}");
         let launch = Launch::new(format!("strace-{host}"), "strace", self.directory.path());
@@ -152,14 +151,14 @@ impl Cluster {
     }
 
     /// Fails with the end of its log if a node has exited by itself.
-    pub fn check_running(&self) -> anyhow::Result<()> {
+    pub fn check_running(&self) -> Result<()> {
         for (host, child) in self.processes.lock().iter_mut() {
             ensure!(child.is_running(), "node {host} exited:\n{}", child.tail());
         }
         Ok(())
     }
 
-    pub fn copy_logs(&self, directory: &Path) -> anyhow::Result<()> {
+    pub fn copy_logs(&self, directory: &Path) -> Result<()> {
         fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))?;
         for name in self.hosts().iter().map(|host| format!("{host}.log")) {
             fs::copy(self.file(&name), directory.join(&name))?;

@@ -84,9 +84,7 @@ pub struct Abilities {
 impl Fault {
     /// What the fault needs and the run lacks.
     pub fn lacks(self, has: Abilities) -> Option<&'static str> {
-        let is_local = self
-            .links()
-            .is_some_and(|links| matches!(links, Links::LocalPair | Links::LocalPeers | Links::Node | Links::Zone));
+        let is_local = matches!(self.links(), Some(Links::LocalPair | Links::LocalPeers | Links::Node | Links::Zone));
         let needs_packets = matches!(
             self,
             Self::Impair(_, Impairment::Loss(_) | Impairment::Mtu(_)) | Self::Drop(_, Disconnect::Forget)

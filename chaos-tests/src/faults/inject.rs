@@ -12,7 +12,7 @@ use super::{
     topology::{Host, Place, REGIONS},
 };
 use anyhow::{Context, ensure};
-use futures::future::{join_all, try_join_all};
+use futures::future::{FutureExt, join_all, try_join_all};
 use rustix::process::Signal;
 use serde_json::json;
 use std::time::{Duration, Instant};
@@ -48,16 +48,11 @@ impl Injector<'_> {
                 sleep(length).await;
                 *dns.delay.lock() = Duration::ZERO;
             }
-            Fault::Kill(nodes) => {
-                cluster.kill(&hosts(nodes))?;
-                sleep(length).await;
-                cluster.start(&hosts(nodes))?;
-            }
+            Fault::Kill(nodes) => cluster.kill_during(&hosts(nodes), sleep(length).map(Ok)).await?,
             Fault::KillTwice => {
                 for phase in ["returning", "serving"] {
-                    cluster.kill(&hosts(Nodes::Region))?;
-                    self.operator.wait_for_phase(host.region, &["open"]).await?;
-                    cluster.start(&hosts(Nodes::Region))?;
+                    let failover = self.operator.wait_for_phase(host.region, &["open"]);
+                    cluster.kill_during(&hosts(Nodes::Region), failover).await?;
                     self.operator.wait_for_phase(host.region, &[phase]).await?;
                 }
             }
@@ -105,11 +100,10 @@ impl Injector<'_> {
             Fault::MoveSessions => self.move_sessions(at).await?,
             Fault::AddShards(total) => self.add_shards(host, total, length).await?,
             Fault::Drain => {
-                self.operator.insist(host, "/v1/regions/drain", &json!({ "region": region, "draining": true })).await?;
+                let body = |draining| json!({ "region": region, "draining": draining });
+                self.operator.insist(host, "/v1/regions/drain", &body(true)).await?;
                 sleep(length).await;
-                self.operator
-                    .insist(host, "/v1/regions/drain", &json!({ "region": region, "draining": false }))
-                    .await?;
+                self.operator.insist(host, "/v1/regions/drain", &body(false)).await?;
             }
             Fault::PlannedFailover => {
                 self.operator.insist(remote, "/v1/regions/failover", &json!({ "region": region })).await?;
@@ -176,16 +170,12 @@ impl Injector<'_> {
         poll(4 * SETTLE_TIMEOUT, async || {
             let (serving, status) = progress().await?;
             ensure!(serving > before, "no added shard has slots");
-            ensure!(
-                items(&status["groups"]).iter().any(|group| group["leader"] == victim.to_string()),
-                "{victim} leads nothing"
-            );
+            let leads = items(&status["groups"]).iter().any(|group| group["leader"] == victim.to_string());
+            ensure!(leads, "{victim} leads nothing");
             Ok(())
         })
         .await?;
-        self.cluster.kill(&[victim])?;
-        sleep(downtime).await;
-        self.cluster.start(&[victim])?;
+        self.cluster.kill_during(&[victim], sleep(downtime).map(Ok)).await?;
         poll(4 * SETTLE_TIMEOUT, async || {
             let (serving, status) = progress().await?;
             ensure!(serving == total && items(&status["slot_moves"]).is_empty(), "slots are still moving");
@@ -195,8 +185,7 @@ impl Injector<'_> {
     }
 
     async fn transfer_leader(&self, host: Host) -> anyhow::Result<()> {
-        let status = self.operator.get(host, "/v1/status").await?;
-        let shard = items(&status["groups"]).iter().max_by_key(|group| group["slots"].as_u64()).context("no shard")?;
+        let shard = self.operator.largest_shard(host).await?;
         let follower = items(&shard["replicas"]).iter().find(|replica| replica["node"] != shard["leader"]);
         let body = json!({ "group": shard["group"], "to": follower.context("the shard has no follower")?["node"] });
         self.operator.insist(host, "/v1/groups/transfer", &body).await

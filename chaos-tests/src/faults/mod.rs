@@ -85,16 +85,9 @@ pub fn run(args: &FaultsArgs) -> anyhow::Result<()> {
         old_release: old_release.is_some(),
     };
     let (old_release, rate) = (old_release.as_deref(), args.rate.into());
-    let stages = programs.iter().map(|program| Stage {
-        network: network.clone(),
-        mounts,
-        program,
-        old_release,
-        rate,
-        cluster: None,
-    });
+    let stage = |program| Stage { network: network.clone(), mounts, program, old_release, rate, cluster: None };
     let mut run = Run { args, abilities, report };
-    let played = runtime.block_on(until_interrupted(run.play(stages, seed)));
+    let played = runtime.block_on(until_interrupted(run.play(programs.iter().map(PathBuf::as_path).map(stage), seed)));
     runtime.shutdown_background();
     if !run.report.entries.is_empty() {
         writeln!(stdout(), "{}", run.report)?;

@@ -59,17 +59,22 @@ impl Operator {
     pub async fn control_leader(&self) -> anyhow::Result<Host> {
         let status = self.get(Host { region: 0, node: 0 }, "/v1/regions").await?;
         let leader = &status["control"]["leader"];
-        let mut hosts = Host::all(self.0.nodes);
         let leads = |host: &Host| leader["region"] == REGIONS[host.region] && leader["node"] == host.node + 1;
-        hosts.find(leads).context("the control group has no leader")
+        Host::all(self.0.nodes).find(leads).context("the control group has no leader")
     }
 
     /// The sum of the Raft terms in a node's region. Each election raises it.
     pub async fn terms(&self, host: Host) -> anyhow::Result<u64> {
-        Ok(items(&self.get(host, "/v1/status").await?["groups"])
-            .iter()
-            .filter_map(|group| group["term"].as_u64())
-            .sum())
+        Ok(self.groups(host).await?.iter().filter_map(|group| group["term"].as_u64()).sum())
+    }
+
+    /// The Raft groups of a node's region.
+    pub async fn groups(&self, host: Host) -> anyhow::Result<Vec<Value>> {
+        Ok(items(&self.get(host, "/v1/status").await?["groups"]).to_vec())
+    }
+
+    pub async fn largest_shard(&self, host: Host) -> anyhow::Result<Value> {
+        self.groups(host).await?.into_iter().max_by_key(|group| group["slots"].as_u64()).context("no shard")
     }
 
     /// Waits until the next region shows this one in one of these phases.
@@ -100,10 +105,8 @@ impl Operator {
         // Releases without automatic failback have one voter per region.
         let has_all_voters = status["regions"][0].get("failback_after_ms").is_some() && self.0.other_nodes >= 3;
         let voters = items(&status["control"]["voters"]).len();
-        ensure!(
-            voters >= REGIONS.len() + if has_all_voters { 2 * self.0.regions } else { 0 },
-            "the control group has {voters} voters"
-        );
+        let voters_min = REGIONS.len() + if has_all_voters { 2 * self.0.regions } else { 0 };
+        ensure!(voters >= voters_min, "the control group has {voters} voters");
         Ok(())
     }
 

@@ -60,27 +60,15 @@ impl Drill {
             format!("{fault:?} at {} (towards {}) from {after:.1} s for {length:.1} s", at.host, REGIONS[at.other])
         });
         let (name, text) = (format!("random-{number}"), Vec::from_iter(texts).join(", and "));
-        Self {
-            name,
-            text,
-            steps,
-            target: Target::Drawn,
-            contract: Contract::SAFETY,
-            is_grown: false,
-            apps: App::MIX,
-            seed: random.random(),
-        }
+        let (target, contract) = (Target::Drawn, Contract::SAFETY);
+        Self { name, text, steps, target, contract, is_grown: false, apps: App::MIX, seed: random.random() }
     }
 
     /// The drill at each of two regions and, if it hits a whole site, at their witness. No user may notice that.
     pub fn at_each_site(&self) -> Vec<Self> {
-        let hits_site = |step: &Step| {
-            matches!(
-                step.fault,
-                Fault::Kill(Nodes::Region)
-                    | Fault::Freeze(Nodes::Region)
-                    | Fault::Impair(Links::Region | Links::Inbound, _)
-            )
+        let hits_site = |step: &Step| match step.fault {
+            Fault::Kill(nodes) | Fault::Freeze(nodes) => nodes == Nodes::Region,
+            fault => matches!(fault, Fault::Impair(Links::Region | Links::Inbound, _)),
         };
         let at_site = |region: usize| {
             let at = Place { host: Host { region, node: 0 }, other: usize::from(region == 0) };

@@ -103,16 +103,10 @@ impl Report {
         let judged = || self.entries.iter().filter(|entry| entry.binary == self.binaries[0] && !entry.is_superseded);
         let failed = judged().filter(|entry| entry.verdict.fails_run(is_strict));
         let rows = Vec::from_iter(failed.map(|entry| entry.row.as_str()));
-        ensure!(
-            rows.is_empty(),
-            "{} did not pass. To investigate: --row {} --logs DIRECTORY",
-            self.binaries[0],
-            rows.join(",")
-        );
-        ensure!(
-            judged().any(|entry| entry.judgement.is_some()),
-            "every row was skipped: the report says what each needs"
-        );
+        let (binary, names) = (&self.binaries[0], rows.join(","));
+        ensure!(rows.is_empty(), "{binary} did not pass. To investigate: --row {names} --logs DIRECTORY");
+        let has_run_any = judged().any(|entry| entry.judgement.is_some());
+        ensure!(has_run_any, "every row was skipped: the report says what each needs");
         Ok(())
     }
 

@@ -164,12 +164,9 @@ async fn aim(drill: &Drill, operator: &Operator) -> anyhow::Result<Vec<Step>> {
         Target::Drawn => return Ok(drill.steps.clone()),
         Target::ControlLeader => operator.control_leader().await?,
         Target::ShardLeader => {
-            let status = operator.get(drawn.host, "/v1/status").await?;
-            let shard =
-                items(&status["groups"]).iter().max_by_key(|group| group["slots"].as_u64()).context("no shard")?;
-            Host::all(operator.0.nodes)
-                .find(|host| shard["leader"] == host.to_string())
-                .context("a shard has no leader")?
+            let shard = operator.largest_shard(drawn.host).await?;
+            let leads = |host: &Host| shard["leader"] == host.to_string();
+            Host::all(operator.0.nodes).find(leads).context("a shard has no leader")?
         }
     };
     let other = if drawn.other == host.region { next_region(host.region, 1) } else { drawn.other };
@@ -211,12 +208,8 @@ async fn record_epochs(operator: &Operator, host: Host, recorder: &Recorder) -> 
     let status = operator.get(host, "/v1/regions").await?;
     for (region, state) in items(&status["regions"]).iter().enumerate() {
         let epoch = state["epoch"].as_u64().context("a region has no epoch")?;
-        recorder.lock().epochs.push(Epoch {
-            at: recorder.now(),
-            region,
-            epoch,
-            is_serving: state["phase"] == "serving",
-        });
+        let is_serving = state["phase"] == "serving";
+        recorder.lock().epochs.push(Epoch { at: recorder.now(), region, epoch, is_serving });
     }
     Ok(())
 }

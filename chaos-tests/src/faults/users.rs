@@ -82,9 +82,8 @@ impl Users {
         while !*self.stopped.borrow() {
             let (home, habit) = (random.random_range(0..self.regions()), MIX[random.random_range(0..MIX.len())]);
             pages.spawn(self.clone().visit(home, habit, random.random()));
-            due += Duration::from_secs_f64(
-                (1.0 - random.random::<f64>()).ln().abs() / (self.rate * self.regions()) as f64,
-            );
+            let per_s = (self.rate * self.regions()) as f64;
+            due += Duration::from_secs_f64((1.0 - random.random::<f64>()).ln().abs() / per_s);
             sleep_until(due).await;
         }
         pages.join_all().await;
@@ -109,24 +108,16 @@ impl Users {
     /// Reads every session at home and in another region, and those that were logged out in all regions.
     pub async fn audit(&self) {
         let sessions = self.recorder.lock().sessions.clone();
-        let reads = stream::iter(sessions.iter().enumerate()).for_each_concurrent(
-            CONCURRENCY,
-            |(number, session)| async move {
-                let has_ended = session.pages.iter().any(|page| page.action == Action::Logout);
-                for steps in
-                    (0..self.regions()).filter(|steps| has_ended || self.regions() == 2 || *steps != 1 + number % 2)
-                {
-                    while self
-                        .load(number, Action::Audit, self.balancer.network().next_region(session.home, steps))
-                        .await
-                        .error
-                        .is_some()
-                    {
-                        sleep(Duration::from_secs(1)).await;
-                    }
+        let read = async |(number, session): (usize, Session)| {
+            let is_read_everywhere = self.regions() == 2 || session.pages.iter().any(|it| it.action == Action::Logout);
+            for steps in (0..self.regions()).filter(|steps| is_read_everywhere || *steps != 1 + number % 2) {
+                let region = self.balancer.network().next_region(session.home, steps);
+                while self.load(number, Action::Audit, region).await.error.is_some() {
+                    sleep(Duration::from_secs(1)).await;
                 }
-            },
-        );
+            }
+        };
+        let reads = stream::iter(sessions.into_iter().enumerate()).for_each_concurrent(CONCURRENCY, &read);
         // The judge reports the sessions that were not read.
         let _incomplete = tokio::time::timeout(AUDIT_TIMEOUT, reads).await;
     }

@@ -100,32 +100,23 @@ impl Judgement {
         };
         let readiness = match contract.readiness {
             Readiness::Stays => history.probes.iter().find(|probe| !probe.region_is_up).map(|probe| {
-                format!(
-                    "{} had no node in rotation at {:.1} s",
-                    REGIONS[probe.host.region],
-                    probe.at - history.fault_began
-                )
+                let (region, at_s) = (REGIONS[probe.host.region], probe.at - history.fault_began);
+                format!("{region} had no node in rotation at {at_s:.1} s")
             }),
             Readiness::EndsWithin(limit_s) => late("unready", self.unready_after_s, limit_s),
             Readiness::Any => None,
         };
         let Load { offered, served, refused } = history.load;
         let is_queued = contract.normal_within_s.is_some() && refused == 0 && served < offered / 2;
+        let has_failed_over = self.failovers > 0 && !contract.may_fail_over;
+        let served_late = contract.served_within_s.and_then(|s| late("served elsewhere", self.served_after_s, s));
+        let queued = is_queued.then(|| format!("of {offered} requests, {served} were served and none refused"));
         let findings = [
-            (
-                Check::Failover,
-                (self.failovers > 0 && !contract.may_fail_over).then(|| "a region failed over".to_owned()),
-            ),
-            (
-                Check::FailoverTime,
-                contract.served_within_s.and_then(|s| late("served elsewhere", self.served_after_s, s)),
-            ),
+            (Check::Failover, has_failed_over.then(|| "a region failed over".to_owned())),
+            (Check::FailoverTime, served_late),
             (Check::Readiness, readiness),
             (Check::Election, (history.elections > 0).then(|| format!("{} new Raft terms", history.elections))),
-            (
-                Check::Shedding,
-                is_queued.then(|| format!("of {offered} requests, {served} were served and none refused")),
-            ),
+            (Check::Shedding, queued),
             (Check::Recovery, history.unrecovered.clone()),
         ];
         for (check, example) in findings.into_iter().filter_map(|(check, found)| Some((check, found?))) {

@@ -42,13 +42,8 @@ pub fn served_after_s(history: &History) -> Option<f64> {
 
 /// Seconds from the fault until the last 200 of an affected node. `None` if one was still ready when the fault ended.
 pub fn unready_after_s(history: &History) -> Option<f64> {
-    let is_affected = |host: Host| {
-        if history.victims.is_empty() {
-            history.troubled.contains(&host.region)
-        } else {
-            history.victims.contains(&host)
-        }
-    };
+    let is_in_troubled_region = |host: Host| history.victims.is_empty() && history.troubled.contains(&host.region);
+    let is_affected = |host: Host| history.victims.contains(&host) || is_in_troubled_region(host);
     let (mut latest, mut ready_at) = (BTreeMap::new(), history.fault_began);
     for probe in history.probes.iter().filter(|probe| is_affected(probe.host) && probe.at < history.fault_ended) {
         latest.insert(probe.host, probe.is_ready);
