@@ -3,7 +3,7 @@
 //! A waiting save names the session that it means, its [`Basis`]. The primary drops the whole request if a delete has ended that session.
 //! A request may have waited for a while before its node looks at it, so each replica remembers in which order it learned of
 //! [deletes](RecentDeletes). A save that was held after its node had sent it is named by the leader that logs it, as of the time at
-//! which it was due there. `tests/late_save_model.rs` checks every interleaving of a save with deletes and replication.
+//! which it was sent. `tests/late_save_model.rs` checks every interleaving of a save with deletes and replication.
 
 use crate::{Command, Condition, Key, Kind, Life, Op, Record, Stamp, View};
 use std::{

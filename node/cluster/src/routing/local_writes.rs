@@ -54,7 +54,7 @@ pub(crate) fn write(
     deadline: Deadline,
 ) -> BoxFuture<'static, Result<Vec<Outcome>, WriteError>> {
     let region = router.agreed.machine().now();
-    let batch = held.name_held_saves(&region, batch, router.overdue_since(deadline));
+    let batch = held.name_held_saves(&region, batch, deadline);
     let is_coordinated = |key| consistency(&region, key) != Consistency::Bounded || router.reserves_by(&region, key);
     if !batch.needs_lease() || !batch.keys().iter().any(is_coordinated) {
         return held.write(&region, batch).boxed();

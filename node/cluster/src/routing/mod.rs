@@ -168,10 +168,9 @@ impl SessionRouter {
         Deadline::of_attempt(&self.env)
     }
 
-    /// When an attempt was due at this node, if it has been held. Asking another region is no wait.
-    pub(crate) fn overdue_since(&self, deadline: Deadline) -> Option<Instant> {
-        let usual = || self.regions.client().map_or(Duration::MAX, |it| it.directory.health.timing().usual_request());
-        deadline.overdue_since(usual)
+    /// The usual round trip to the farthest region.
+    fn round_trip(&self) -> Duration {
+        self.regions.client().map_or(Duration::ZERO, |client| client.directory.health.timing().round_trip)
     }
 
     fn has_passed(&self, deadline: Deadline) -> bool {

@@ -15,6 +15,9 @@ use tokio::time::{Instant, sleep};
 /// The pause before a write that was turned away is planned again, so that replicas can catch up.
 const REDIRECT_PAUSE: Duration = Duration::from_millis(100);
 
+/// What it may take to bring keys from two other regions together, with the recall of their leases.
+const MOVE_ROUND_TRIPS: u32 = 3;
+
 /// The outcome of a program whose reply this region has inherited.
 pub(crate) const HAS_RUN: Outcome = Outcome::Refused(Refusal::Exists);
 
@@ -70,7 +73,7 @@ impl<'a> Writes<'a> {
 
     async fn step(&mut self) -> Result<(), Failure> {
         let (view, command) = (LeaderView::new(self.router, self.held, self.deadline)?, &self.commands[self.next]);
-        let step = plan_write(&view, command, &self.findings);
+        let (step, began) = (plan_write(&view, command, &self.findings), Instant::now());
         if step != WriteStep::Serve {
             self.router.reconcile_keys(self.held, &command.keys()).await?;
         }
@@ -84,9 +87,13 @@ impl<'a> Writes<'a> {
                 self.router.still_answers(self.held, &[]).await?;
                 let found = look_up(&view, &self.commands[self.next..], &self.findings).await?;
                 self.findings.locations.extend(found);
+                self.note_held(began, 1);
             }
             WriteStep::Bury(key, region) => self.bury(&view, key, region).await?,
-            WriteStep::Move(primaries) => Box::pin(self.colocate(primaries)).await?,
+            WriteStep::Move(primaries) => {
+                Box::pin(self.colocate(primaries)).await?;
+                self.note_held(began, MOVE_ROUND_TRIPS);
+            }
             WriteStep::Reclaim(from) => Box::pin(self.reclaim(from)).await?,
             WriteStep::AwaitArrival(key, home) => {
                 let region = self.router.wait_for_arrival(self.held, home, &key, self.deadline).await?;
@@ -101,6 +108,11 @@ impl<'a> Writes<'a> {
             WriteStep::Refuse(refusal) => self.end(Outcome::Refused(refusal)),
         }
         Ok(())
+    }
+
+    /// Notes what a step has taken beyond the `round_trips` that it needs, since nobody else can tell that saves have waited for it.
+    fn note_held(&mut self, began: Instant, round_trips: u32) {
+        self.deadline = self.deadline.held_for(began.elapsed().saturating_sub(round_trips * self.router.round_trip()));
     }
 
     /// Writes the next command, and with it the following ones that have the same step.

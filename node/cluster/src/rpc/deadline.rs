@@ -22,7 +22,7 @@ pub struct Deadline {
     /// The start of the limit is kept apart from its length, which grows if links slow down meanwhile.
     began: Instant,
     limit: Option<Duration>,
-    /// What the attempt has lost between nodes. It does not count against the limit, or a backlog would cause errors.
+    /// For how long the attempt was held before it `began` here. Time between nodes is not taken off the limit, or a backlog would cause errors.
     held: Duration,
 }
 
@@ -78,10 +78,14 @@ impl Deadline {
         env.clock.boot().saturating_sub(self.received)
     }
 
-    /// When the attempt was due at this node, if it has been held: between nodes, or by steps that took longer than is `usual`.
-    pub(crate) fn overdue_since(self, usual: impl FnOnce() -> Duration) -> Option<Instant> {
-        let age = self.began.elapsed();
-        (self.held >= WAIT_MIN || age >= WAIT_MIN && age > usual()).then(|| self.began.checked_sub(self.held))?
+    /// That of the same attempt, which something has held for this `time` of its age.
+    pub(crate) fn held_for(self, time: Duration) -> Self {
+        Self { began: self.began + time, held: self.held + time, ..self.before(time) }
+    }
+
+    /// When the attempt began, if it has been held since. Its age does not tell that: a contended key takes several round trips.
+    pub(crate) fn held_since(self) -> Option<Instant> {
+        (self.held >= WAIT_MIN).then(|| self.began.checked_sub(self.held))?
     }
 
     /// Whether a write may still be sent. After a long suspend, no shard would remember that it has applied it.
@@ -133,15 +137,15 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_attempt_is_overdue_by_what_all_its_calls_have_lost() {
-        let (env, usual) = (VirtualEnv::on(&SimulatedDisk::new(1)), || Duration::from_millis(500));
-        let overdue_ms = |deadline: Deadline| deadline.overdue_since(usual).map(|due| due.elapsed().as_millis());
+    async fn an_attempt_is_held_by_what_all_its_calls_have_lost_and_not_by_its_age() {
+        let env = VirtualEnv::on(&SimulatedDisk::new(1));
+        let since_ms = |deadline: Deadline| deadline.held_since().map(|began| began.elapsed().as_millis());
         tokio::time::sleep(Duration::from_secs(1)).await;
         let first = forward(&env, Deadline::open(&env), 60);
-        tokio::time::sleep(Duration::from_millis(300)).await;
-        assert_eq!([0, 50].map(|held_ms| overdue_ms(forward(&env, first, held_ms))), [None, Some(410)]);
-        tokio::time::sleep(Duration::from_millis(300)).await;
-        assert_eq!(overdue_ms(first), Some(660));
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        assert_eq!([0, 50].map(|held_ms| since_ms(forward(&env, first, held_ms))), [None, Some(2_110)]);
+        let repeated = forward(&env, first.held_for(Duration::from_millis(500)), 0);
+        assert_eq!((since_ms(repeated), repeated.left(|limit| limit)), (Some(2_060), first.left(|limit| limit)));
     }
 
     #[tokio::test(start_paused = true)]

@@ -142,7 +142,7 @@ impl RegionClient {
                     break 'rounds;
                 }
                 let timeout = || left().min(health.scale(CALL));
-                let writing = time_to_write(body.len());
+                let (writing, deadline) = (time_to_write(body.len()), deadline.held_for(sent - began));
                 let answer = tokio::select! {
                     biased;
                     answer = self.peers.send(version, call, node, (Some(deadline), body), || timeout() + writing) => answer,

@@ -96,7 +96,7 @@ async fn a_waiting_save_follows_its_own_delete_whatever_reads_are_pipelined_with
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_save_that_is_held_on_its_way_to_the_leader_means_the_session_of_the_time_when_it_was_due() {
+async fn a_save_that_is_held_on_its_way_to_the_leader_means_the_session_of_the_time_when_it_was_sent() {
     let world = World::founded(76, 3).await;
     let connect = |node| world.node(node).pipeline().for_caller(Caller::default()).expect("a pipeline");
     assert_eq!(connect(1).write(vec![set(7, 1), set(8, 1)]).await, vec![Ok(Outcome::Done); 2]);
@@ -118,4 +118,23 @@ async fn a_save_that_is_held_on_its_way_to_the_leader_means_the_session_of_the_t
         let (saved, ()) = futures::join!(connect(follower.0).write(vec![set(number, 2)]), heal);
         assert_eq!(saved, [Ok(if is_deleted_first { Outcome::Done } else { Outcome::Refused(Refusal::Destroyed) })]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_save_behind_a_read_that_its_leader_has_held_has_waited_too() {
+    let world = World::bootstrapped(World { has_links: true, ..World::new(77, 3) }).await;
+    let connect = |node: NodeId| world.node(node.0).pipeline().for_caller(Caller::default()).expect("a pipeline");
+    assert_eq!(connect(NodeId(1)).write_one(set(7, 1)).await, Ok(Outcome::Done));
+    let shard = world.node(1).host.region().slots.shard(key(7).slot());
+    let leader = world.node(1).store.route.leader(shard).expect("elected");
+    let follower = NodeId(leader.0 % 3 + 1);
+    let (script, others) = (connect(follower), Vec::from_iter((1..=3).map(NodeId).filter(|it| *it != follower)));
+    others.iter().for_each(|other| world.network.hush(follower, *other, true));
+    let log_out = async {
+        tokio::time::sleep(Duration::from_millis(250)).await;
+        assert_eq!(connect(leader).write_one(Command { op: Op::Destroy, ..set(7, 0) }).await, Ok(Outcome::Count(1)));
+        others.iter().for_each(|other| world.network.hush(follower, *other, false));
+    };
+    assert_eq!(futures::join!(script.read_session(key(7), Projection::Whole), log_out).0, Ok(None));
+    assert_eq!(script.write_one(set(7, 2)).await, Ok(Outcome::Refused(Refusal::Destroyed)));
 }

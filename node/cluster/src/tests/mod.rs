@@ -44,7 +44,11 @@ use crate::{
     rpc::messages::join::JoinQuestion,
 };
 use sojourn_consensus::{
-    peers::{Rpc, RpcOptions, simulated::SimulatedNetwork},
+    peers::{
+        Rpc, RpcOptions,
+        links::{LinkOptions, Scope},
+        simulated::SimulatedNetwork,
+    },
     raft::GroupOptions,
     shard::ProposerOptions,
 };
@@ -109,6 +113,8 @@ pub(crate) struct World {
     seed: u64,
     /// Whether its nodes have to reach other regions before they answer.
     has_neighbours: bool,
+    /// Whether they call each other through the link layer.
+    has_links: bool,
 }
 
 const SHARDS: u32 = 4;
@@ -124,13 +130,27 @@ impl World {
         let seams = Arc::new(VirtualEnv::start());
         let (disks, clocks, running, reachable) = Default::default();
         let network = SimulatedNetwork::default();
-        Self { network, seams, founders, disks, clocks, running, reachable, seed, has_neighbours: false }
+        Self {
+            network,
+            seams,
+            founders,
+            disks,
+            clocks,
+            running,
+            reachable,
+            seed,
+            has_neighbours: false,
+            has_links: false,
+        }
     }
 
     /// A region whose founders all run.
     pub(crate) async fn founded(seed: u64, founders: u64) -> Self {
-        let mut world = Self::new(seed, founders);
-        let numbers: Vec<u64> = (1..=founders).collect();
+        Self::bootstrapped(Self::new(seed, founders)).await
+    }
+
+    async fn bootstrapped(mut world: Self) -> Self {
+        let numbers: Vec<u64> = (1..=world.founders).collect();
         world.found(&numbers).await;
         world.until("all shards have leaders", |world| world.all_ready()).await;
         world.set_bounded().await;
@@ -192,7 +212,7 @@ impl World {
         let seed = self.seed * 100 + number;
         let disk = self.disks.entry(number).or_insert_with(|| SimulatedDisk::new(seed)).reopen();
         let env = Env { clock: self.clock(number), ..VirtualEnv::on(&disk) };
-        enter(self.network.clone(), env, (self.founders, self.has_neighbours), number, by)
+        enter(self.network.clone(), env, (self.founders, self.has_neighbours), self.has_links, number, by)
     }
 
     /// Cuts the power of a node; what it had not synced may be lost.
@@ -271,6 +291,7 @@ async fn enter(
     network: SimulatedNetwork,
     env: Env,
     (founders, has_neighbours): (u64, bool),
+    has_links: bool,
     number: u64,
     by: By,
 ) -> Result<Running, NotStarted> {
@@ -283,7 +304,7 @@ async fn enter(
     let own = member(number);
     let (identity, rpc) = match (known, by) {
         (Some(identity), _) => {
-            let rpc = call_as(&network, &env, identity.node);
+            let rpc = call_as(&network, &env, identity.node, has_links);
             (identity, rpc)
         }
         (None, By::Joining(by_way_of)) => {
@@ -291,11 +312,11 @@ async fn enter(
             let question = JoinQuestion::Join { region: Some("na".to_owned()), name, addresses, disk };
             let asking = network.node(NodeId(number));
             let (identity, _) = join::join(&asking, &by_way_of.to_string(), question, disk).await?;
-            let rpc = call_as(&network, &env, identity.node);
+            let rpc = call_as(&network, &env, identity.node, has_links);
             (identity, rpc)
         }
         (None, By::Founding(id)) => {
-            let rpc = call_as(&network, &env, NodeId(id));
+            let rpc = call_as(&network, &env, NodeId(id), has_links);
             let asking = network.node(NodeId(id));
             let region = (RegionId(0), "na");
             let (identity, _) = enter_as_founder(&asking, &founders, region, NodeId(id), disk).await?;
@@ -321,8 +342,10 @@ pub(crate) async fn open_log(env: &Env) -> Log {
     Log::open(env, options, Arc::new(|_| {})).await.expect("a log")
 }
 
-fn call_as(network: &SimulatedNetwork, env: &Env, id: NodeId) -> Rpc {
-    let rpc = Rpc::new(env.clone(), Arc::new(network.node(id)), RpcOptions::default());
+fn call_as(network: &SimulatedNetwork, env: &Env, id: NodeId, has_links: bool) -> Rpc {
+    let (env, direct, options) = (env.clone(), Arc::new(network.node(id)), RpcOptions::default());
+    let links = LinkOptions { scope: Scope::Local, may_relay: true, health: Arc::default() };
+    let rpc = if has_links { Rpc::over_links(env, direct, options, links) } else { Rpc::new(env, direct, options) };
     rpc.serve(Arc::new(NotJoinedYet));
     network.attach(id, Some(rpc.receiver()));
     rpc

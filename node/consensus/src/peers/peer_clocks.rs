@@ -6,7 +6,7 @@
 //! knew. That is never later than it really was, so a request may seem older than it is, but not younger.
 
 use parking_lot::Mutex;
-use sojourn_core::{NodeId, state::ON_THE_WAY_MS_MAX};
+use sojourn_core::{NodeId, late_saves::WAIT_MIN, state::ON_THE_WAY_MS_MAX};
 use sojourn_storage::env::Clock;
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -44,7 +44,7 @@ struct Peer {
 /// What the head of a frame tells about its way.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Transit {
-    /// How much longer it took than the quickest frames of its sender.
+    /// How much longer it took than the quickest frames of its sender. If that is a wait, all the time since it was sent.
     pub held: Duration,
     /// Whether the answer to an earlier copy of a request may be forgotten; also if the sender could not know. Such a request must not
     /// change anything that it may have changed before.
@@ -78,11 +78,15 @@ impl PeerClocks {
         let drifting_ms = peer.drifting_ms + own_ms.saturating_sub(peer.last_at_ms).min(SILENCE_MS_MAX);
         let usual_ms = peer.least_behind_ms.saturating_add_unsigned(drifting_ms / DRIFT_DIVISOR);
         let held_ms = behind_ms.saturating_sub(usual_ms);
+        let seems_ms = own_ms.saturating_sub(known_ms).cast_signed();
         // No frame takes longer than it seems to. If it appears so, the peer's machine was started again.
-        let is_prompt = held_ms <= 0 || held_ms - ROUNDING_MS > own_ms.saturating_sub(known_ms).cast_signed();
+        let is_prompt = held_ms <= 0 || held_ms - ROUNDING_MS > seems_ms;
+        // What it seems to take beyond that is a round trip.
+        let way_ms = if held_ms >= WAIT_MIN.as_millis() as i64 { seems_ms.saturating_sub(held_ms) / 2 } else { 0 };
+        let lost_ms = if is_prompt { 0 } else { (held_ms - ROUNDING_MS).saturating_add(way_ms).max(0) };
         *peer = if is_prompt { prompt } else { Peer { least_behind_ms: peer.least_behind_ms, drifting_ms, ..prompt } };
         Transit {
-            held: Duration::from_millis(if is_prompt { 0 } else { (held_ms - ROUNDING_MS).max(0).cast_unsigned() }),
+            held: Duration::from_millis(lost_ms.cast_unsigned()),
             // A clock that was ahead is that of this machine before it was started again.
             is_late: own_ms.abs_diff(known_ms) > ON_THE_WAY_MS_MAX,
         }
@@ -127,16 +131,16 @@ mod tests {
             to.transit(NodeId(1), head.as_flattened()).held.as_millis()
         };
         let held = |ms| (send(&near.0, &far.0, 80), send(&far.0, &near.0, ms)).1;
-        assert_eq!([80, 81, 580, 80].map(held), [0, 0, 487, 0]);
+        assert_eq!([80, 81, 580, 80].map(held), [0, 0, 572, 0]);
         [&near.1, &far.1].iter().for_each(|clock| clock.pass(600_000));
-        assert_eq!([380, 80].map(held), [283, 0], "after a long silence");
+        assert_eq!([380, 80].map(held), [370, 0], "after a long silence");
         for _minute in 0..60 {
             near.1.pass(60_300);
             far.1.pass(59_700);
             assert_eq!(held(80), 0, "the clocks drift apart");
         }
         far.1.set_boot_ms(1_000);
-        assert_eq!([80, 380].map(held), [0, 291], "its machine was started again");
+        assert_eq!([80, 380].map(held), [0, 374], "its machine was started again");
     }
 
     #[tokio::test(start_paused = true)]

@@ -264,7 +264,7 @@ fn a_save_that_a_short_cut_holds_on_its_way_undoes_no_logout() {
             let late =
                 join_all(save.split(';').map(|command| traveller.attempt(Operation::Write, Home::In(home), command)));
             let log_out = async {
-                sleep(Duration::from_millis(100)).await;
+                sleep(Duration::from_millis(20)).await;
                 assert_eq!(at_home.send(&format!("DEL {key}")).await, "1");
             };
             futures::join!(late, log_out);

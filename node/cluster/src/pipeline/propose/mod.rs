@@ -25,7 +25,7 @@ use sojourn_core::{
     Command, Key, Outcome, Refusal,
     request_routing::{Findings, WriteStep, ordered_prefix, plan_write},
 };
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 use turns::Turns;
 
 type Writing = BoxFuture<'static, Result<Vec<Outcome>, WriteError>>;
@@ -57,8 +57,8 @@ impl ShardLeader {
     ) -> impl Future<Output = Result<Vec<Outcome>, WriteError>> + Send + use<> {
         match self.host.router() {
             Ok(None) => {
-                let (region, due) = (self.host.region(), deadline.overdue_since(|| Duration::ZERO));
-                Either::Left(held.write(&region, held.name_held_saves(&region, batch, due)))
+                let region = self.host.region();
+                Either::Left(held.write(&region, held.name_held_saves(&region, batch, deadline)))
             }
             Ok(Some(router)) if scope == ForwardScope::Immediate => {
                 Either::Right(self.write_immediate(router, held, batch, deadline))
@@ -78,8 +78,10 @@ impl ShardLeader {
     ) -> Writing {
         note_writers(router, held, scope, &batch);
         // Before an id is given to the sender, which does not know that its call was held.
-        let due = scope.caller().and_then(|_| router.overdue_since(deadline));
-        let batch = held.name_held_saves(&self.host.region(), batch, due);
+        let batch = match scope.caller() {
+            Some(_) => held.name_held_saves(&self.host.region(), batch, deadline),
+            None => batch,
+        };
         if !router.is_too_early(held, &batch) && reused_ids(router, held, scope, &batch).is_none() {
             return self.write_now(router, held, scope, batch, deadline);
         }

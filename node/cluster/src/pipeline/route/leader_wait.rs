@@ -12,7 +12,7 @@ use sojourn_consensus::{
     shard::WriteError,
     trace::{Reason, waiting},
 };
-use sojourn_core::{NodeId, ShardId, timing::CALL};
+use sojourn_core::{NodeId, ShardId, late_saves::WAIT_MIN, timing::CALL};
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -33,12 +33,23 @@ pub(super) struct LeaderWait {
     pub was_sent: bool,
     /// Whether one may still be applied.
     pub is_in_doubt: bool,
+    /// Whether the link to the leader has held one. What its connection has sent behind it has then waited too.
+    pub was_held: bool,
 }
 
 impl LeaderWait {
     pub fn new(route: &ShardRouter, shard: ShardId) -> Self {
         let (pace, began) = (route.backpressure.of(shard), Instant::now());
-        Self { shard, pace, began, number: 0, spent: Duration::ZERO, was_sent: false, is_in_doubt: false }
+        Self {
+            shard,
+            pace,
+            began,
+            number: 0,
+            spent: Duration::ZERO,
+            was_sent: false,
+            is_in_doubt: false,
+            was_held: false,
+        }
     }
 
     /// Calls `once` at once if a leader is known, and looks for one otherwise. Only a write has `written_bytes`.
@@ -63,15 +74,17 @@ impl LeaderWait {
         // The caller may drop this future.
         let was_in_doubt = std::mem::replace(&mut self.is_in_doubt, true);
         self.was_sent = true;
+        let (grace, mut was_held) = (time_to_write(written_bytes.unwrap_or(0)), false);
         let tried = tokio::select! {
             biased;
             tried = once(lead, deadline.next_attempt()) => tried,
-            waited = self.until_silent(route, lead, deadline, time_to_write(written_bytes.unwrap_or(0))) => {
+            waited = self.until_silent(route, lead, deadline, grace, &mut was_held) => {
                 route.leaders.refute(self.shard, lead);
                 self.spent += waited;
                 Err(WriteError::NotLeader)
             }
         };
+        self.was_held |= was_held;
         if tried.is_ok() {
             self.pace.answered(self.number);
         }
@@ -91,6 +104,7 @@ impl LeaderWait {
         lead: KnownLeader,
         deadline: Deadline,
         grace: Duration,
+        was_held: &mut bool,
     ) -> Duration {
         let (sent, is_local, used) =
             (Instant::now(), lead.node == route.host.options.node, self.silence().max(self.spent));
@@ -102,6 +116,8 @@ impl LeaderWait {
             .await
             .is_err()
         {
+            let unanswered_since = route.host.peers.rpc.link(lead.node).and_then(|link| link.unanswered_since);
+            *was_held |= unanswered_since.is_some_and(|since| since.elapsed() >= WAIT_MIN);
             let is_replaced = |now: KnownLeader| now.term > lead.term && now.node != lead.node;
             if !is_local && route.own_lead(self.shard).is_some_and(is_replaced) {
                 return sent.elapsed().min(limit());

@@ -63,9 +63,10 @@ impl ShardRouter {
         let (queries, mut wait) = (batch.requests().await, LeaderWait::new(&self, shard));
         let once = |lead, deadline| self.send_reads((shard, lead), true, &queries, deadline);
         let answers = Box::pin(wait.attempt(&self, Deadline::open(&self.host.env), None, once)).await;
-        let failed = matches!(answers, Err(WriteError::NotLeader | WriteError::Stopped)).then_some(wait);
-        // Reads that a pause has held are repeated, since their connections have to know that.
-        let is_prompt = self.host.pauses.delay_since(began) != Some(Delay::Outage);
+        // Reads that a pause or the leader has held are repeated, since their connections have to know that.
+        let is_prompt = !wait.was_held && self.host.pauses.delay_since(began) != Some(Delay::Outage);
+        let has_failed = wait.was_held || matches!(answers, Err(WriteError::NotLeader | WriteError::Stopped));
+        let failed = has_failed.then_some(wait);
         let mut answers = answers.ok().filter(|_| is_prompt).unwrap_or_default().into_iter();
         batch.respond(queries.into_iter().map(|query| match answers.next().flatten() {
             Some(Answer::SlotMoved { .. } | Answer::Withheld(_)) | None => {

@@ -105,10 +105,14 @@ impl<'a> Retry<'a> {
     ) -> Result<T, Failure> {
         let attempt = self.leader.attempt(self.route, context.deadline, written_bytes, once);
         let attempt = async { attempt.await.map_err(Failure::Leader) };
-        match &mut self.outage {
+        let answer = match &mut self.outage {
             Some(outage) => outage.watch(context, attempt).await,
             None => attempt.await,
+        };
+        if self.leader.was_held {
+            context.note_waiting(Delay::Queue);
         }
+        answer
     }
 
     /// Waits for the next leader. Returns the error if that would not help.
