@@ -87,20 +87,16 @@ impl Op {
 impl Command {
     /// Adds the sessions that `meant` returns for each key that the command saves.
     pub fn name_sessions<I: IntoIterator<Item = Basis>>(&mut self, mut meant: impl FnMut(&Key) -> I) {
-        let (named, mut deleted) = (&mut self.based_on, Vec::new());
+        let named = &mut self.based_on;
         self.op.each_step(&self.key, &mut |key, step| {
             let saved = match step {
                 Op::Run { keys, .. } => &keys[..],
                 step if step.writes_session() => std::slice::from_ref(key),
-                step => return deleted.extend(step.deletes().then_some(key)),
+                _ => &[],
             };
-            for key in saved {
-                for basis in meant(key) {
-                    // Some clients save by deleting and writing again, so each of their saves replaces the session.
-                    let basis = if deleted.contains(&key) { Basis { deadline: 0, ..basis } } else { basis };
-                    if !named.contains(&basis) {
-                        named.push(basis);
-                    }
+            for basis in saved.iter().flat_map(&mut meant) {
+                if !named.contains(&basis) {
+                    named.push(basis);
                 }
             }
         });

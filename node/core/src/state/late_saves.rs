@@ -2,6 +2,7 @@
 
 use super::{Edition, State, apply_context::ApplyContext};
 use crate::{Command, Condition, Key, Life, Op, Record, Refusal, Rules, Stamp, ids::NEVER, late_saves::Basis};
+use std::sync::Arc;
 
 impl Record {
     /// Whether it was deleted after `time`. A session that has expired may start again.
@@ -12,8 +13,21 @@ impl Record {
 
 impl State {
     /// Whether a command would bring back a session that it names.
-    pub fn has_late_save(&self, Command { key, op, based_on, .. }: &Command) -> bool {
-        any_step(key, op, |key, step| self.is_late(based_on, key, step))
+    pub fn has_late_save(&self, Command { key, rules, op, based_on, .. }: &Command) -> bool {
+        self.has_late_step(based_on, rules, key, op)
+    }
+
+    /// Some clients save by deleting and writing again. Unless such a [rewrite](super::rewrites) keeps the session's identity, the
+    /// session that has replaced the named one may be their earlier save.
+    fn has_late_step(&self, based_on: &[Basis], rules: &Rules, key: &Key, op: &Op) -> bool {
+        let (keeps_identity, mut rewritten, mut is_late) = (self.may_be_handed_over(rules, op), Vec::new(), false);
+        op.each_step(key, &mut |key, step| {
+            let is_live = |record: Arc<Record>| record.life == Life::Live && !self.is_revoked(key, &record);
+            rewritten
+                .extend((!keeps_identity && step.deletes() && self.record(key).is_some_and(is_live)).then_some(key));
+            is_late |= !rewritten.contains(&key) && self.is_late(based_on, key, step);
+        });
+        is_late
     }
 
     /// The rules under which a single late save is refused. A ban answers it first, and without an error.
@@ -75,7 +89,7 @@ impl ApplyContext<'_> {
             _ if based_on.is_empty() => state.would_overwrite_replacement(&self.command_rules, key, op),
             // A client whose watched keys have changed gets its usual answer, and decides again.
             Op::Exec { watched, .. } | Op::Prepared { seen: watched, .. } => {
-                any_step(key, op, |key, step| state.is_late(based_on, key, step)) && self.are_unchanged(watched)
+                state.has_late_step(based_on, &self.command_rules, key, op) && self.are_unchanged(watched)
             }
             // After a logout, PHP and Laravel keep an anonymous session under the same id. Other cases go by `rules_if_late`.
             op => {

@@ -93,6 +93,18 @@ fn a_session_that_has_replaced_a_deleted_one_is_not_overwritten() {
 }
 
 #[test]
+fn nor_by_a_rewrite_if_those_keep_their_identity() {
+    for has_other_regions in [false, true] {
+        let mut state = after_logout();
+        state.rights.extend(has_other_regions.then_some((RegionId(1), crate::state::Right::acting(1))));
+        let rewrite = || Op::Exec { watched: Vec::new(), steps: vec![(key("s"), Op::Destroy), (key("s"), save())] };
+        assert_eq!(delayed(&mut state, "s", rewrite()), REFUSED);
+        run(&mut state, T + 6, "s", save());
+        assert_eq!(delayed(&mut state, "s", rewrite()) == REFUSED, has_other_regions);
+    }
+}
+
+#[test]
 fn a_session_that_has_expired_may_start_again() {
     for is_replaced in [false, true] {
         let mut state = State::new(RegionId(0), 1);
