@@ -275,9 +275,10 @@ fn a_save_that_a_short_cut_holds_on_its_way_undoes_no_logout() {
             "MULTI;INCR $views;SET $ late EX 3600;EXEC",
             "SET $ late EX 3600;SET $ later EX 3600;DEL $lock",
             "EVAL return(redis.call('set',KEYS[1],'late')) 1 $",
+            "GET $;SET $ late EX 3600",
             "DEL $;SET $ own EX 3600",
         ];
-        assert_eq!(join_all(saves.into_iter().enumerate().map(user)).await, ["", "", "", "", "own"]);
+        assert_eq!(join_all(saves.into_iter().enumerate().map(user)).await, ["", "", "", "", "", "own"]);
     };
     for cut_ms in [300, 500, 1_700] {
         let configure = |scenario: &mut Scenario| {

@@ -15,6 +15,7 @@ use crate::{
 };
 use sojourn_core::{
     Command, Condition, Key, Op, Record, RegionId, ShardId,
+    late_saves::WAIT_MIN,
     lease::Connectivity,
     request_routing::retry::{Cause, Client, Decision, Exposure, Sharing, Situation},
     timing::{HICCUP, OUTDATED, RECONNECT},
@@ -152,6 +153,9 @@ impl<'a> OutageWait<'a> {
                 || outages.may_have_inherited_leases();
             if is_disturbed && took > situation.timing.round_trip + 2 * CHECK_EVERY {
                 self.note_waiting(context);
+            } else if took >= 2 * situation.timing.round_trip + WAIT_MIN {
+                // A cut that is too short to be an outage still holds what the connection has sent behind this request.
+                context.note_waiting(Delay::Queue);
             }
             // The shard's leader holds a request through a failback, and knows whether it has been applied.
             if self.route.host.router.get().is_some_and(|router| router.is_failing_back()) {
