@@ -33,6 +33,7 @@ use sojourn_core::{
     change_feed::{FeedAnswer as Fed, FeedBounds, FeedCursor},
     change_stream::{CopyPage, HeldPage, Span},
     session::Edit,
+    state::HomeEpochs,
 };
 use sojourn_proto::wire::{Wire, Writer};
 use sojourn_storage::{
@@ -229,6 +230,7 @@ impl StreamSender {
                 backlog_bytes_max,
                 cursor,
                 turned: if cursor.index < turned { 0 } else { turned },
+                began: begin.index,
                 told: cursor,
                 sent_bytes: 0,
                 packer,
@@ -432,6 +434,8 @@ struct Sending {
     cursor: FeedCursor,
     /// The index of the last entry that changed which slots the shard serves; 0 if that came after the cursor.
     turned: u64,
+    /// The end of the feed when the stream began.
+    began: u64,
     /// The end of the last batch that was sent.
     told: FeedCursor,
     sent_bytes: u64,
@@ -554,6 +558,13 @@ impl Sending {
         }
     }
 
+    /// The fence that the shard has logged while this stream had changes to send, and its epochs until then. Those changes go under
+    /// these epochs, as they would have a moment earlier. Otherwise every follower would refuse the stream until the handover ends.
+    /// One that has promised still does, and its next stream claims only the present epochs.
+    fn unsent_fence(&self) -> Option<(u64, HomeEpochs)> {
+        self.led.sessions().last_fence().filter(|(fence, _)| *fence > self.began.max(self.cursor.index))
+    }
+
     /// The same for as much of the feed as one batch may hold.
     async fn read_on(&mut self, window_bytes: u64) -> Option<Option<Batch>> {
         let sessions = self.led.sessions().clone();
@@ -562,13 +573,18 @@ impl Sending {
             // The follower starts another stream, for the slots that the shard serves now.
             return None;
         }
-        let (mut as_of, (here, acts)) = (0, sessions.audit(|state| (state.region(), state.acts())));
+        let (mut as_of, (here, mut acts)) = (0, sessions.audit(|state| (state.region(), state.acts())));
+        let mut is_before_fence = false;
         let (mut latest, mut residency) = (Latest::default(), sessions.residency());
         if window_bytes > 0 {
             let FeedBounds { bytes_max, entries_max } = self.bounds.batch;
             let bounds = FeedBounds { bytes_max: window_bytes.min(bytes_max), entries_max };
             match sessions.follow(self.cursor, bounds).await {
-                Ok(Fed::Changes { entries, next }) => {
+                Ok(Fed::Changes { mut entries, mut next }) => {
+                    if let Some((fence, acted)) = self.unsent_fence() {
+                        entries.retain(|entry| entry.index <= fence);
+                        (next.index, acts, is_before_fence) = (next.index.min(fence), acted, true);
+                    }
                     self.cursor = next;
                     as_of = entries.last().map_or(0, |entry| entry.stamp);
                     residency = sessions.residency();
@@ -593,7 +609,9 @@ impl Sending {
         let has_edits = self.version >= EDITS_SINCE;
         let under = |key: &Key, record: &Record| residency.told_under(self.stream.to, key, record);
         let (records, edits) = latest.finish(under, |key| !has_edits || self.follow.whole.remove(key));
-        let echo_ms = self.due.take_if(|(_, index)| *index <= self.cursor.index).map(|(ping, _)| ping);
+        // An echo vouches for the batch's epochs as of its ping, which may have come after the fence.
+        let echo_ms =
+            self.due.take_if(|(_, index)| *index <= self.cursor.index && !is_before_fence).map(|(ping, _)| ping);
         let (after, next) = (self.told, self.cursor);
         let is_awaited = after != next && self.led.acks().are_awaited();
         let ends = turned != self.turned && next.index >= turned;

@@ -116,6 +116,11 @@ impl Sessions {
         self.feed.lock().last_slot_change()
     }
 
+    /// The last entry that has ended this shard's right to act for a home region, and its epochs until then.
+    pub fn last_fence(&self) -> Option<(u64, HomeEpochs)> {
+        self.last_fence.lock().clone()
+    }
+
     /// A page of a copy of this shard, with all fields: see [`State::copy_page`](sojourn_core::State::copy_page).
     ///
     /// # Errors

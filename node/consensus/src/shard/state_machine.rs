@@ -22,7 +22,7 @@ use sojourn_core::{
     late_saves::{Basis, Known, RecentDeletes},
     residency::Residency,
     slot_move::SlotStep,
-    state::{Answers, Departure, Usage},
+    state::{Answers, Departure, HomeEpochs, Usage},
 };
 use sojourn_proto::wire::FORMAT_VERSION;
 use sojourn_storage::{
@@ -66,6 +66,8 @@ pub struct Sessions {
     /// The index of the last applied entry, set before its changes can be read; 0 before the first one.
     applied: AtomicU64,
     pub(super) feed: Mutex<Feed>,
+    /// The last entry that has fenced the shard, and the epochs under which the shard was primary until then.
+    pub(super) last_fence: Mutex<Option<(u64, HomeEpochs)>>,
     /// Triggered whenever the feed has new changes.
     fed: Notify,
     pub(super) touches: Touches,
@@ -117,6 +119,7 @@ impl Sessions {
             fragments: Mutex::default(),
             applied: AtomicU64::new(0),
             feed: Mutex::new(Feed::new(FeedId::UNNAMED, FEED_BYTES_MAX)),
+            last_fence: Mutex::default(),
             fed: Notify::new(),
             notices,
             spawn,
@@ -308,6 +311,7 @@ impl Machine for Sessions {
                 return Err(Step::Entry(Entry { version, stamp, commands }));
             }
             self.fragments.lock().discard();
+            let acted = commands.iter().any(|command| matches!(command.op, Op::Promise { .. })).then(|| state.acts());
             state.follow(edition);
             self.written.store(version, Ordering::Relaxed);
             state.planted_sequence = self.plants.has(Bug::RaftIndexAsVersion).then_some(index);
@@ -329,6 +333,9 @@ impl Machine for Sessions {
             // Another rule of residency changes what streams cover, as other slots do.
             if !turned.is_empty() || is_confined {
                 self.feed.lock().note_slot_change(index, turned);
+            }
+            if let Some(acted) = acted.filter(|acted| *acted != state.acts()) {
+                *self.last_fence.lock() = Some((index, acted));
             }
             self.applied.store(index, Ordering::SeqCst);
             state.unpin_fields();

@@ -64,6 +64,42 @@ fn a_planned_failover_and_its_failback_apply_each_write_once() {
 }
 
 #[test]
+fn a_failback_holds_up_no_logout_of_the_acting_primarys_own_users() {
+    let configure =
+        |scenario: &mut Scenario| (scenario.has_planned_failover, scenario.delay) = (true, Duration::from_millis(80));
+    play_script(Fault::None, configure, async |run| {
+        let victim = run.scenario.victim;
+        let (region, running) = (RegionId(victim.region as u16), up(run, victim));
+        let elsewhere = |number: u32| User::at(run, (victim.region + 1 + number as usize % 2) % 3);
+        join_all((0..600).map(async |number| User::new(run).send(&format!("SET cart{number} old EX 3600")).await))
+            .await;
+        let (cause, at) = (Cause::Operator { force: false }, running.node.store.now_ms());
+        propose(run, ControlCommand::Fence { region, cause, at }).await;
+        sleep(seconds(8)).await;
+        // Some of these saves are still to be sent when the acting primary is fenced.
+        let save = async |number: u32| {
+            sleep(seconds(1) + number * Duration::from_millis(2)).await;
+            elsewhere(number).send(&format!("SET cart{number} new EX 3600")).await;
+        };
+        let log_out = async |number: u32| {
+            let user = elsewhere(number);
+            user.send(&format!("SET other{number} user EX 3600")).await;
+            sleep(seconds(1) + number * Duration::from_millis(15)).await;
+            let began = run.now();
+            assert_eq!(user.send(&format!("DEL other{number}")).await, "1");
+            run.now() - began
+        };
+        let fail_back = async {
+            sleep(seconds(1)).await;
+            running.fail_back(region, false).await.expect("an answer").expect("reconciled");
+        };
+        let (_, logouts, ()) = futures::join!(join_all((0..600).map(save)), join_all((0..160).map(log_out)), fail_back);
+        let slowest = logouts.into_iter().max().expect("logouts");
+        assert!(slowest < Duration::from_millis(300), "{slowest:?}");
+    });
+}
+
+#[test]
 fn transactions_are_reconciled_whole_and_a_rewrite_as_a_save() {
     cut_off(seconds(9), async |run| {
         let (home, abroad, cut) = (User::new(run), User::at(run, run.scenario.healthy_region()), run.scenario.fault_at);

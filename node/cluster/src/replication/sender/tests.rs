@@ -80,6 +80,7 @@ fn sending(world: &World, shard: ShardId, slots: SlotSet, bounds: FeedBounds) ->
         bounds: StreamBounds { batch: bounds, ..StreamBounds::default() },
         backlog_bytes_max: 0,
         cursor,
+        began: 0,
         told: cursor,
         sent_bytes: 0,
         packer: Packer::new().expect("memory"),
