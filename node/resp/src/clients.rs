@@ -67,8 +67,9 @@ pub struct Client {
     pub local: SocketAddr,
     /// When it connected.
     pub connected: Instant,
-    /// The time from `connected` to its last request, in ms.
+    /// The time from `connected` to its last request or reply, in ms.
     pub used_ms: AtomicU64,
+    awaits_reply: AtomicBool,
     /// The index of its last command in the command table.
     pub command: AtomicU16,
     /// Properties that change rarely.
@@ -116,6 +117,7 @@ impl Client {
             local,
             connected: Instant::now(),
             used_ms: AtomicU64::new(0),
+            awaits_reply: AtomicBool::new(false),
             command: AtomicU16::new(u16::MAX),
             details: Mutex::default(),
             inbox,
@@ -168,10 +170,24 @@ impl Client {
     pub fn note_use(&self, now: Instant, command: usize) {
         let since = now.saturating_duration_since(self.connected);
         self.used_ms.store(millis(since), Relaxed);
+        self.awaits_reply.store(true, Relaxed);
         self.command.store(u16::try_from(command).unwrap_or(u16::MAX), Relaxed);
     }
 
-    /// The time since its last request, or since it has connected.
+    /// Records that all its requests have been answered.
+    pub fn note_answered(&self) {
+        if self.awaits_reply.load(Relaxed) {
+            self.used_ms.store(millis(self.connected.elapsed()), Relaxed);
+            self.awaits_reply.store(false, Relaxed);
+        }
+    }
+
+    /// Whether it has been unused for so long. A slow request is part of a page, whose next request follows its reply.
+    pub fn is_unused_for(&self, ms: u64) -> bool {
+        !self.awaits_reply.load(Relaxed) && self.idle_ms() >= ms
+    }
+
+    /// The time since its last request or reply, or since it has connected.
     pub fn idle_ms(&self) -> u64 {
         millis(self.connected.elapsed()).saturating_sub(self.used_ms.load(Relaxed))
     }
@@ -251,5 +267,23 @@ impl Clients {
     /// The number of connections.
     pub fn count(&self) -> usize {
         self.all.lock().len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+
+    #[test]
+    fn a_client_is_unused_from_its_last_reply_on() {
+        let address = SocketAddr::from(([127, 0, 0, 1], 1));
+        let mut client = Arc::into_inner(Client::new(1, address, address).0).expect("not shared");
+        client.connected -= Duration::from_secs(60);
+        assert!(client.is_unused_for(30_000));
+        client.note_use(client.connected, 0);
+        assert!(!client.is_unused_for(30_000), "its request is slow");
+        client.note_answered();
+        assert!(!client.is_unused_for(30_000) && client.is_unused_for(0));
     }
 }

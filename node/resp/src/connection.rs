@@ -463,6 +463,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
         self.make_room();
         let (is_known, bytes) = (self.session.namespace.is_some(), self.input.len());
         self.turns.end();
+        self.session.client.note_answered();
         let held = bytes + self.session.transaction.as_ref().map_or(0, |transaction| transaction.bytes);
         let end = self.end();
         let read = async {

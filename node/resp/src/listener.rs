@@ -195,7 +195,8 @@ async fn stop(server: &Arc<Server>, mut connections: JoinSet<()>) {
     let mut busy = server.clients.list();
     loop {
         busy.retain(|client| server.clients.find(client.id).is_some());
-        for client in busy.extract_if(.., |client| began.elapsed() >= drain_for || client.idle_ms() >= IDLE_AFTER_MS) {
+        for client in busy.extract_if(.., |client| began.elapsed() >= drain_for || client.is_unused_for(IDLE_AFTER_MS))
+        {
             client.push(&stop);
         }
         if busy.is_empty() {
