@@ -31,12 +31,15 @@ const ZONES_SINCE: u8 = 14;
 /// How often a node looks at its groups.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// How often a node asks whether it is still a member: a removed one may not receive anything from the region any
+/// How often a node without a leader asks whether it is still a member: a removed one may not receive anything from the region any
 /// more.
 const ASK_EVERY: Duration = Duration::from_secs(5);
 
-/// The same for the leader, which may have been replaced and removed while it was cut off.
-const LEADER_ASKS_EVERY: Duration = Duration::from_secs(30);
+/// The same while it leads or hears a leader, which may have been replaced while it was cut off. Each question costs a TLS handshake.
+const ASK_WITH_LEADER_EVERY: Duration = Duration::from_secs(30);
+
+/// A leader sends heartbeats much more often.
+const LEADER_SILENCE_MAX: Duration = Duration::from_secs(1);
 
 /// How long one membership change may take. Voters that cannot be reached must not block the next step forever.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -105,7 +108,9 @@ impl Members {
     /// the region's log knows of no members, and asks the founders in its options.
     fn ask_whether_removed(&mut self, region: &RegionState) {
         let (this, now) = (self.host.options.node, self.host.env.clock.boot());
-        let every = if self.host.system.raft().is_leader() { LEADER_ASKS_EVERY } else { ASK_EVERY };
+        let has_leader =
+            self.host.system.raft().is_leader() || self.host.system.since_any_leader() < LEADER_SILENCE_MAX;
+        let every = if has_leader { ASK_WITH_LEADER_EVERY } else { ASK_EVERY };
         if self.asked.at.is_some_and(|at| now.saturating_sub(at) < every) {
             return;
         }

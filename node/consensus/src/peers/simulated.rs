@@ -57,6 +57,7 @@ struct State {
     bytes_per_s: Option<u32>,
     extra_delays: BTreeMap<(NodeId, NodeId), Duration>,
     frames_sent: u64,
+    enquiries: u64,
 }
 
 /// The sender, the receiver and the lane.
@@ -160,6 +161,11 @@ impl SimulatedNetwork {
     /// How many frames all nodes have sent.
     pub fn frames_sent(&self) -> u64 {
         self.state.lock().frames_sent
+    }
+
+    /// How many questions all nodes have asked, each on a connection of its own.
+    pub fn enquiries(&self) -> u64 {
+        self.state.lock().enquiries
     }
 
     fn swallows(&self, id: ConnectionId, frame: &Bytes) -> bool {
@@ -414,6 +420,7 @@ impl Enquiry for SimulatedNode {
     /// Asks a node; its address is its number.
     fn ask(&self, address: String, question: Bytes) -> BoxFuture<'static, Result<Bytes, NoAnswer>> {
         let (network, node) = (self.network.clone(), self.node);
+        network.state.lock().enquiries += 1;
         Box::pin(async move {
             let peer = address.parse().map(NodeId).ok();
             let asked = async {
