@@ -19,13 +19,12 @@ pub use credit::Credit;
 pub use priority::{Presence, Priority, READ_DEADLINE, is_lock, is_named_lock, waiting_overdraft_s};
 pub use queue::{Demand, Position, Seniority};
 pub use shedding::CROWD_REQUESTS;
-pub use window::Resource;
+pub use window::{Resource, Window};
 
 use crate::NamespaceId;
 use queue::Queue;
 use shedding::Shedding;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
-use window::Window;
 
 /// The most that a connection asks for at a time, unless a single request costs more.
 pub const TURN_COST_MAX: u32 = 256;
@@ -68,7 +67,7 @@ struct Tenant<W> {
     asked_at: Duration,
     queue: Queue<W>,
     shedding: Shedding,
-    windows: BTreeMap<Resource, Window>,
+    windows: BTreeMap<Resource, Arc<Window>>,
 }
 
 /// What follows a round.
@@ -115,14 +114,9 @@ impl<W> Rounds<W> {
         shedding.decide(priority, queue.refusable(priority), waited, now)
     }
 
-    /// Notes that admitted work queues for a resource.
-    pub fn occupy(&mut self, namespace: NamespaceId, resource: Resource, cost: u32, now: Duration) {
-        self.tenant(namespace).windows.entry(resource).or_default().occupy(cost, now);
-    }
-
-    /// Notes its end, with the time if it was served.
-    pub fn release(&mut self, namespace: NamespaceId, resource: Resource, cost: u32, served_at: Option<Duration>) {
-        self.tenant(namespace).windows.entry(resource).or_default().release(cost, served_at);
+    /// The window of a namespace for a resource. It may be kept, as a credit may.
+    pub fn window(&mut self, namespace: NamespaceId, resource: Resource) -> &Arc<Window> {
+        self.tenant(namespace).windows.entry(resource).or_default()
     }
 
     /// Begins a round. The last pass through the run queue `took` so long.
@@ -137,7 +131,7 @@ impl<W> Rounds<W> {
         let share = (i64::from(self.quantum * self.threads) / waiting.max(1) as i64).max(1);
         let (mut next, least) = (NextRound::None, QUANTUM_MIN * self.threads);
         for Tenant { credit, ramp, queue, windows, .. } in self.tenants.values_mut() {
-            let room = windows.values().filter_map(|window| window.room(divisor, least, now)).min();
+            let room = windows.values().filter_map(|window| window.usage().room(divisor, least, now)).min();
             let is_held = room.is_some_and(|room| room < 0);
             credit.update(|credit| {
                 if is_held {
@@ -193,12 +187,14 @@ impl<W> Tenant<W> {
         if self.credit.take_asked() {
             self.asked_at = now;
         }
-        now < self.asked_at + ACTIVE_FOR || !self.queue.is_empty() || self.windows.values().any(Window::is_occupied)
+        let is_used = |window: &Arc<Window>| window.usage().was_used_after(now.saturating_sub(ACTIVE_FOR));
+        now < self.asked_at + ACTIVE_FOR || !self.queue.is_empty() || self.windows.values().any(is_used)
     }
 }
 
 impl<W> Drop for Tenant<W> {
     fn drop(&mut self) {
         self.credit.set_closed(true);
+        self.windows.values().for_each(|window| window.usage().is_closed = true);
     }
 }

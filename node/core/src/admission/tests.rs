@@ -102,22 +102,22 @@ fn a_slow_machine_a_few_loaders_and_logouts_see_no_refusal() {
 #[test]
 fn a_full_window_holds_only_its_namespace_and_lets_users_through() {
     let mut node = Node::new(1);
-    node.occupy(NOISY, LOG, 1_000, ms(0));
+    node.window(NOISY, LOG).occupy(1_000, ms(0));
     add(&mut node, 1, NOISY, New, 1);
     add(&mut node, 1, NOISY, Existing, 1);
     add(&mut node, 1, SHOP, Bulk, 1);
     assert_eq!(Vec::from_iter(run(&mut node, 5, 1, 10).iter().map(|it| it.priority)), [Bulk, Existing]);
     assert_eq!(node.begin(ms(1), ms(10), |_| {}), NextRound::AfterPause);
-    node.release(NOISY, LOG, 990, Some(ms(20)));
+    node.window(NOISY, LOG).release(990, Some(ms(20)));
     assert_eq!(node.begin(ms(1), ms(20), |_| {}), NextRound::None);
 }
 
 #[test]
 fn a_shard_without_a_leader_stops_holding_up_the_others() {
     let mut node = Node::new(1);
-    node.occupy(SHOP, LOG, 4_000, ms(0));
+    node.window(SHOP, LOG).occupy(4_000, ms(0));
     add(&mut node, 1, SHOP, New, 1);
-    node.release(SHOP, LOG, 1, None);
+    node.window(SHOP, LOG).release(1, None);
     assert_eq!((run(&mut node, 1, 1, 300).len(), run(&mut node, 1, 1, 400).len()), (0, 1));
 }
 
@@ -125,13 +125,13 @@ fn a_shard_without_a_leader_stops_holding_up_the_others() {
 fn a_slow_log_that_serves_in_bunches_keeps_a_short_queue() {
     let (mut node, mut now_ms, mut bunch) = (Node::new(1), 0, 2_000);
     add(&mut node, 20_000, SHOP, New, 1);
-    node.occupy(SHOP, LOG, bunch, ms(0));
+    node.window(SHOP, LOG).occupy(bunch, ms(0));
     for _ in 0..20 {
         // It serves one request per ms.
         now_ms += u64::from(bunch);
-        (0..std::mem::take(&mut bunch)).for_each(|_| node.release(SHOP, LOG, 1, Some(ms(now_ms))));
+        (0..std::mem::take(&mut bunch)).for_each(|_| node.window(SHOP, LOG).release(1, Some(ms(now_ms))));
         while let admitted @ 1.. = run(&mut node, 1, 1, now_ms).len() as u32 {
-            node.occupy(SHOP, LOG, admitted, ms(now_ms));
+            node.window(SHOP, LOG).occupy(admitted, ms(now_ms));
             bunch += admitted;
         }
     }
@@ -151,13 +151,13 @@ fn a_window_is_refilled_by_a_whole_log_entry() {
     run(&mut node, 40, 1, 0);
     // Entries of 500 writes every 50 ms, of which the window holds two.
     for now_ms in (0..3_000).step_by(50) {
-        node.occupy(SHOP, LOG, 500, ms(now_ms));
-        node.release(SHOP, LOG, 500, Some(ms(now_ms + 50)));
+        node.window(SHOP, LOG).occupy(500, ms(now_ms));
+        node.window(SHOP, LOG).release(500, Some(ms(now_ms + 50)));
     }
-    node.occupy(SHOP, LOG, 1_000, ms(3_000));
+    node.window(SHOP, LOG).occupy(1_000, ms(3_000));
     add(&mut node, 2_000, SHOP, New, 1);
     assert!(run(&mut node, 1, 1, 3_000).is_empty());
-    node.release(SHOP, LOG, 500, Some(ms(3_050)));
+    node.window(SHOP, LOG).release(500, Some(ms(3_050)));
     let refilled = run(&mut node, 1, 1, 3_050).len();
     assert!((400..=500).contains(&refilled), "{refilled}");
 }
@@ -175,4 +175,17 @@ fn a_kept_credit_overtakes_no_queue_and_ends_with_its_namespace() {
     }
     run(&mut node, 1, 1, 10_000);
     assert!(!kept.try_take(1) && node.credit(SHOP).try_take(1));
+}
+
+#[test]
+fn a_kept_window_ends_with_its_namespace() {
+    let mut node = Node::new(1);
+    let kept = node.window(SHOP, LOG).clone();
+    for now_ms in [0, 5_000, 10_000] {
+        assert!(kept.occupy(1, ms(now_ms)), "each use keeps the namespace active");
+        kept.release(1, Some(ms(now_ms)));
+        run(&mut node, 1, 1, now_ms);
+    }
+    run(&mut node, 1, 1, 15_000);
+    assert!(!kept.occupy(1, ms(15_000)) && node.window(SHOP, LOG).occupy(1, ms(15_000)));
 }

@@ -1,7 +1,10 @@
 //! Bounds what a namespace has queued behind admission, where a disk or another node may be the bottleneck.
 
 use crate::ShardId;
-use std::time::Duration;
+use std::{
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
 /// A window holds what the resource serves in this time.
 const DELAY: Duration = Duration::from_millis(100);
@@ -23,8 +26,14 @@ pub enum Resource {
     Scripts,
 }
 
+/// That of one namespace and resource. It has a lock of its own, so that requests need not take the node's.
 #[derive(Debug, Default)]
-pub(super) struct Window {
+pub struct Window(Mutex<Usage>);
+
+#[derive(Debug, Default)]
+pub(super) struct Usage {
+    /// Set for good once its namespace is no longer active.
+    pub is_closed: bool,
     occupied: u64,
     /// The cost that was served, decaying so that it is the rate times [`AVERAGED_OVER`].
     served: f64,
@@ -35,14 +44,32 @@ pub(super) struct Window {
 }
 
 impl Window {
-    pub fn occupy(&mut self, cost: u32, now: Duration) {
+    /// Notes that admitted work queues for the resource. Returns false if the window is closed, and another has to be asked for.
+    pub fn occupy(&self, cost: u32, now: Duration) -> bool {
+        let mut usage = self.usage();
+        usage.occupy(cost, now);
+        !usage.is_closed
+    }
+
+    /// Notes the end of such work, with the time if it was served.
+    pub fn release(&self, cost: u32, served_at: Option<Duration>) {
+        self.usage().release(cost, served_at);
+    }
+
+    pub(super) fn usage(&self) -> MutexGuard<'_, Usage> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Usage {
+    fn occupy(&mut self, cost: u32, now: Duration) {
         if !self.is_occupied() {
             self.occupied_since = now;
         }
         self.occupied += u64::from(cost);
     }
 
-    pub fn release(&mut self, cost: u32, served_at: Option<Duration>) {
+    fn release(&mut self, cost: u32, served_at: Option<Duration>) {
         self.occupied -= u64::from(cost);
         if let Some(now) = served_at {
             let elapsed = now.saturating_sub(self.served_at);
@@ -53,8 +80,13 @@ impl Window {
         }
     }
 
-    pub fn is_occupied(&self) -> bool {
+    fn is_occupied(&self) -> bool {
         self.occupied > 0
+    }
+
+    /// Whether it is occupied, or has served anything since then.
+    pub fn was_used_after(&self, time: Duration) -> bool {
+        self.is_occupied() || self.served_at > time
     }
 
     /// What still fits into `1 / divisor` of its size, which is at least `cost_min`. Negative if it is full. `None` if it says

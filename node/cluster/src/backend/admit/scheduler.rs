@@ -5,7 +5,7 @@ use futures::FutureExt;
 use parking_lot::Mutex;
 use sojourn_core::{
     NamespaceId,
-    admission::{Credit, Demand, NextRound, Position, Priority, Resource, Rounds, Seniority},
+    admission::{Credit, Demand, NextRound, Position, Priority, Resource, Rounds, Seniority, Window},
 };
 use sojourn_storage::env::tasks::spawn;
 use std::{
@@ -37,6 +37,8 @@ pub struct Scheduler {
     state: Mutex<State>,
     /// Each thread's handles to the credits in `state`.
     credits: Striped<Mutex<BTreeMap<NamespaceId, Arc<Credit>>>>,
+    /// The same for the windows.
+    windows: Striped<Mutex<BTreeMap<(NamespaceId, Resource), Arc<Window>>>>,
     origin: Instant,
 }
 
@@ -52,7 +54,7 @@ impl Default for Scheduler {
         let threads = Handle::try_current().map_or(1, |runtime| runtime.metrics().num_workers());
         let (rounds, (refused, bulk_steps)) = (Rounds::new(threads as u32), Default::default());
         let state = Mutex::new(State { rounds, is_dispatching: false, refused, bulk_steps });
-        Self { state, credits: Striped::default(), origin: Instant::now() }
+        Self { state, credits: Striped::default(), windows: Striped::default(), origin: Instant::now() }
     }
 }
 
@@ -119,9 +121,16 @@ impl Scheduler {
 
     /// Counts work against the namespace's window for a resource, until the result is dropped.
     pub fn occupy(&self, namespace: NamespaceId, resource: Resource, cost: u32) -> Occupancy<'_> {
-        let now = self.origin.elapsed();
-        self.state.lock().rounds.occupy(namespace, resource, cost, now);
-        Occupancy { scheduler: self, namespace, resource, cost, served_at: None }
+        let (now, mut windows) = (self.origin.elapsed(), self.windows.of_thread().lock());
+        let kept = windows.get(&(namespace, resource)).filter(|window| window.occupy(cost, now)).cloned();
+        let window = kept.unwrap_or_else(|| {
+            let mut state = self.state.lock();
+            let window = state.rounds.window(namespace, resource);
+            window.occupy(cost, now);
+            windows.insert((namespace, resource), window.clone());
+            window.clone()
+        });
+        Occupancy { scheduler: self, window, cost, served_at: None }
     }
 
     /// See [`Rounds::is_shared`].
@@ -223,8 +232,7 @@ impl Drop for Ticket {
 /// See [`Scheduler::occupy`].
 pub struct Occupancy<'a> {
     scheduler: &'a Scheduler,
-    namespace: NamespaceId,
-    resource: Resource,
+    window: Arc<Window>,
     cost: u32,
     served_at: Option<Duration>,
 }
@@ -238,7 +246,7 @@ impl Occupancy<'_> {
 
 impl Drop for Occupancy<'_> {
     fn drop(&mut self) {
-        self.scheduler.state.lock().rounds.release(self.namespace, self.resource, self.cost, self.served_at);
+        self.window.release(self.cost, self.served_at);
     }
 }
 
@@ -247,12 +255,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_is_admitted_while_the_lock_is_held() {
+    fn a_write_is_admitted_and_served_while_the_lock_is_held() {
         let (scheduler, (sender, admitted)) = (Scheduler::default(), std::sync::mpsc::channel());
         std::thread::spawn(move || {
-            scheduler.try_admit(NamespaceId(1), 1);
+            let write = || {
+                let is_admitted = scheduler.try_admit(NamespaceId(1), 1);
+                scheduler.occupy(NamespaceId(1), Resource::Log(sojourn_core::ShardId(0)), 1).served();
+                is_admitted
+            };
+            write();
             let _held = scheduler.state.lock();
-            sender.send(scheduler.try_admit(NamespaceId(1), 1))
+            sender.send(write())
         });
         assert_eq!(admitted.recv_timeout(Duration::from_secs(20)), Ok(true));
     }
