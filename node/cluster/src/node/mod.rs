@@ -16,7 +16,11 @@ use crate::{
 use server::Services;
 use sojourn_consensus::raft::{Machine, RunningGroup};
 use sojourn_core::placement::GroupName;
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
+use tokio::time::sleep;
+
+/// How often a leader that hands over checks whether it can still log its touches.
+const QUORUM_CHECK_EVERY: Duration = Duration::from_millis(100);
 
 /// A running node: the owner of its components, none of which refers back to it. Its controllers and handlers end with its last clone.
 #[derive(Clone)]
@@ -68,9 +72,19 @@ impl RegionNode {
     pub async fn hand_over(&self) {
         self.host.until_handover.stop();
         for (shard, held) in self.host.shards.all() {
+            // A write waits for as long as the quorum is lost, as it is when all nodes stop together.
+            let quorum_lost = async {
+                while held.group.confirm_read().await.unwrap_or(false) {
+                    sleep(QUORUM_CHECK_EVERY).await;
+                }
+            };
             // If this fails, the next leader adds a grace period to deadlines, because it lacks touches that were not
             // logged.
-            let _unlogged = held.proposer.log_touches().await;
+            tokio::select! {
+                biased;
+                _unlogged = held.proposer.log_touches() => {}
+                () = quorum_lost => {}
+            }
             hand_over(GroupName::Shard(shard), &held.group, &self.host.clocks).await;
         }
         hand_over(GroupName::System, &self.host.system, &self.host.clocks).await;

@@ -2,7 +2,7 @@
 
 use super::*;
 use sojourn_consensus::raft::NotTransferred;
-use sojourn_core::placement::plan_leaders;
+use sojourn_core::{placement::plan_leaders, region::RegionCommand};
 use sojourn_storage::log::LogEntry;
 
 #[tokio::test(start_paused = true)]
@@ -130,4 +130,24 @@ async fn a_node_that_stops_hands_over_first_and_hardly_anybody_waits() {
         world.until("ready", World::all_ready).await;
     }
     load.check(&world).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_node_stops_although_it_cannot_log_its_touches() {
+    let mut world = World::founded(5, 3).await;
+    let policy = Policy { touch_interval_ms: Some(3_600_000), ..Policy::default() };
+    let change = RegionCommand::SetNamespace { name: "default".to_owned(), policy: policy.clone() };
+    world.node(1).store.change_region(change).await.expect("changed");
+    for op in [set_op(b"user", Expiry::After { ms: 86_400_000 }), Op::Touch] {
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        world.node(1).pipeline().write_one(Command::new(key(7), policy.rules(false), op)).await.expect("written");
+    }
+    let shard = world.node(1).host.region().slots.shard(key(7).slot());
+    let leader = world.node(1).store.route.leader(shard).expect("elected").0;
+    let sessions = world.node(leader).host.sessions(shard).expect("a replica");
+    assert!(sessions.audit(|state| state.times_of(&key(7))).is_some_and(|(_, unlogged)| unlogged.is_some()));
+    for other in (1..=3).filter(|other| *other != leader) {
+        world.crash(other).await;
+    }
+    assert!(tokio::time::timeout(Duration::from_secs(10), world.node(leader).shut_down()).await.is_ok());
 }
