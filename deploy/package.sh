@@ -21,7 +21,7 @@ while [ $# -gt 0 ]; do
     esac
 done
 if [ -z "$binary" ]; then
-    (cd "$source" && cargo build --profile dist -p sojourn-node --bin sojourn)
+    "$source/deploy/build.sh"
     binary=$source/target/dist/sojourn
 fi
 [ -x "$binary" ] || refuse "$binary is no program"

@@ -75,7 +75,7 @@ fn main() -> anyhow::Result<()> {
     let profile = profile_of(&sojourn_binary()?);
     ensure!(
         arguments.publish.is_none() || profile == Some("dist"),
-        "published figures are of the profile `dist`: cargo run --profile dist -p sojourn-chaos-tests --bin compare"
+        "published figures are of the profile `dist`: see the method in docs/reference/performance.md"
     );
 
     let mut plan = plan(&arguments);
