@@ -65,7 +65,8 @@ trap '[ -z "$cluster" ] || kill "$cluster"' EXIT
 set -m
 rm -rf "$work"
 mkdir -p "$work"
-# This program only counts, so its last step is not worth optimising.
+# This program only counts, so its last step is not worth optimising. Hence the second build warns of a hash mismatch for the few
+# functions of main.rs, which only parse the command line.
 build "-Cprofile-generate=$work/counters" "-Clto=thin -Copt-level=0"
 mv target/dist/sojourn "$work/instrumented"
 train na
