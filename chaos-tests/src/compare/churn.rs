@@ -6,9 +6,9 @@ use crate::{
     figures::tell,
     load::{Delays, Going, Keys, Load, Operation, Protocol, Target, Values, fill_staggered, steady},
 };
-use anyhow::{Context, bail, ensure};
+use anyhow::ensure;
 use serde::Serialize;
-use sojourn_test_kit::{client::resp::Reply, cluster::Region};
+use sojourn_test_kit::cluster::Region;
 use std::{thread::sleep, time::Instant};
 
 const VALUE_BYTES: usize = 150;
@@ -63,12 +63,7 @@ impl Churn {
     }
 }
 
-pub(super) fn run(plan: &Plan) -> anyhow::Result<Churn> {
-    let mut region = Region::start(&plan.region())?;
-    measure(&mut region, plan).with_context(|| region.tails())
-}
-
-fn measure(region: &mut Region, plan: &Plan) -> anyhow::Result<Churn> {
+pub(super) fn measure(region: &mut Region, plan: &Plan) -> anyhow::Result<Churn> {
     let (sessions, per_s) = (plan.sessions_held, plan.churn_per_s);
     region.spread(join::JOIN_MAX)?;
     let (mut target, values, filling) = (Target::of(region), Values::varied(VALUE_BYTES), Instant::now());
@@ -106,10 +101,7 @@ fn watch(region: &Region, plan: &Plan, loads: [&Going; 2]) -> anyhow::Result<Vec
     for number in 1..=SAMPLES {
         sleep((plan.churn * number / SAMPLES).saturating_sub(began.elapsed()));
         ensure!(!loads.iter().any(|load| load.has_failed()), "the load has failed");
-        let sessions = match region.first().connect()?.until_answered(&[b"DBSIZE"])? {
-            Reply::Int(sessions) => sessions,
-            other => bail!("DBSIZE answered {other:?}"),
-        };
+        let sessions = redis::from_redis_value(region.first().connect()?.until_answered(&[b"DBSIZE"])?)?;
         let (mut resident_bytes, mut engine_bytes, mut disk_bytes) = (0, 0, 0);
         for node in region.nodes() {
             resident_bytes = node.child()?.usage()?.resident_bytes.max(resident_bytes);

@@ -4,7 +4,6 @@
 
 use super::{Plan, rates::FILLING_CONNECTIONS};
 use crate::load::{Delays, Going, Keys, Load, Operation, Target, fill, steady};
-use anyhow::Context;
 use serde::Serialize;
 use sojourn_admin::api::Status;
 use sojourn_test_kit::{
@@ -61,12 +60,7 @@ pub struct Join {
     pub grown_bytes_max: u64,
 }
 
-pub(super) fn run(plan: &Plan) -> anyhow::Result<Join> {
-    let mut region = Region::start(&plan.region())?;
-    measure(&mut region, plan).with_context(|| region.tails())
-}
-
-fn measure(region: &mut Region, plan: &Plan) -> anyhow::Result<Join> {
+pub(super) fn measure(region: &mut Region, plan: &Plan) -> anyhow::Result<Join> {
     // A node gets no sessions from a shard that has them all: the three nodes that it is on are enough.
     region.spread(JOIN_MAX)?;
     let (target, sessions) = (Target::of(region), plan.sessions_held);

@@ -25,7 +25,7 @@ pub use report::Report;
 use crate::figures::tell;
 use anyhow::Context;
 use serde::Serialize;
-use sojourn_test_kit::cluster::{profile_of, sojourn_binary};
+use sojourn_test_kit::cluster::{Region, profile_of, sojourn_binary};
 
 /// A store that takes part.
 #[derive(Clone, Debug, Serialize)]
@@ -67,12 +67,18 @@ fn measure(part: Part, plan: &Plan, report: &mut Report) -> anyhow::Result<()> {
         Part::Idle => report.idle = regions::idle(plan)?,
         Part::Failover => report.failover = failover::run(plan)?,
         Part::Memory => report.memory = memory::run(plan)?,
-        Part::Restart => report.restart = Some(restart::run(plan)?),
+        Part::Restart => report.restart = Some(on_region(plan, restart::measure)?),
         Part::Secured => report.secured = Some(secured::run(plan)?),
-        Part::Join => report.join = Some(join::run(plan)?),
-        Part::Churn => report.churn = Some(churn::run(plan)?),
+        Part::Join => report.join = Some(on_region(plan, join::measure)?),
+        Part::Churn => report.churn = Some(on_region(plan, churn::measure)?),
         Part::Web => report.web = web::run(plan)?,
         Part::Budget => report.budget = budget::run(plan)?,
     }
     Ok(())
+}
+
+/// Measures on a new region, whose logs explain a failure.
+fn on_region<T>(plan: &Plan, measure: fn(&mut Region, &Plan) -> anyhow::Result<T>) -> anyhow::Result<T> {
+    let mut region = Region::start(&plan.region())?;
+    measure(&mut region, plan).with_context(|| region.tails())
 }

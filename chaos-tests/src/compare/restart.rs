@@ -2,7 +2,7 @@
 
 use super::{Plan, rates::FILLING_CONNECTIONS};
 use crate::load::{Target, fill, key_of};
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use serde::Serialize;
 use sojourn_test_kit::{client::resp::Reply, cluster::Region};
 use std::time::Instant;
@@ -21,10 +21,10 @@ pub struct Restart {
     pub seconds: f64,
 }
 
-pub(super) fn run(plan: &Plan) -> anyhow::Result<Restart> {
-    let (mut region, sessions) = (Region::start(&plan.region())?, plan.sessions_held);
-    fill(&Target::of(&region), 0..sessions, VALUE_BYTES, FILLING_CONNECTIONS).with_context(|| region.tails())?;
-    Ok(Restart { sessions, seconds: time(&mut region, sessions / 2)? })
+pub(super) fn measure(region: &mut Region, plan: &Plan) -> anyhow::Result<Restart> {
+    let sessions = plan.sessions_held;
+    fill(&Target::of(region), 0..sessions, VALUE_BYTES, FILLING_CONNECTIONS)?;
+    Ok(Restart { sessions, seconds: time(region, sessions / 2)? })
 }
 
 /// Kills and starts a node. Returns the seconds from its start until it has answered a read of a `live` session.

@@ -83,12 +83,8 @@ fn probe(writer: &Node, reader: &Node, session: &str, delay: Duration, until: In
         ensure!(written == Reply::Okay, "{session} cannot be written: {written:?}");
         let acknowledged = Instant::now();
         sleep(delay.saturating_sub(EARLY));
-        loop {
-            let read = reader.until_answered(&[b"GET", session.as_bytes()])?;
-            if read == Reply::BulkString(value.clone().into_bytes()) {
-                break;
-            }
-            ensure!(acknowledged.elapsed() < SEEN_MAX, "{session} is not seen in another region: {read:?}");
+        while reader.get(&session)?.as_ref() != Some(&value) {
+            ensure!(acknowledged.elapsed() < SEEN_MAX, "{session} is not seen in another region");
             sleep(LOOK_EVERY);
         }
         // What is not known at all is asked for elsewhere, which is no copy's doing.

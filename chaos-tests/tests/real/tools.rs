@@ -80,11 +80,9 @@ fn redis_cli_looks_at_a_node_that_leads_nothing(program: &Path, region: &Region)
     let port = node.resp.port();
     let cli = |arguments: &[&str]| run_again(10, program, port, arguments);
 
-    let mut wanted = BTreeSet::new();
-    for number in 0..250 {
-        let key = format!("sess:{number}");
-        ensure!(cli(&["SET", &key, "value"])?.trim() == "OK");
-        wanted.insert(key);
+    let wanted = BTreeSet::from_iter((0..250).map(|number| format!("sess:{number}")));
+    for key in &wanted {
+        ensure!(cli(&["SET", key, "value"])?.trim() == "OK");
     }
     cli(&["HSET", "hash", "a", "1", "b", "2"])?;
     let scanned: BTreeSet<String> = cli(&["--scan", "--pattern", "sess:*"])?.lines().map(str::to_owned).collect();

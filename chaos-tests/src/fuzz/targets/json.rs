@@ -141,74 +141,42 @@ const CALLS: &[fn(&[u8]) -> bool] = &[
 ];
 
 fn messages() -> Corpus {
-    let (id, user) = (bytes::Bytes::from_static(b"sess:1"), bytes::Bytes::from_static(b"u7"));
+    let (id, user) = (|| bytes::Bytes::from_static(b"sess:1"), || bytes::Bytes::from_static(b"u7"));
     let request = Some(v1::RequestId { origin: 9, sequence: 2, settled: 1 });
-    let fields = vec![v1::Field { name: id.clone(), value: user.clone() }; 2];
-    let label = v1::Label { name: id.clone(), value: user.clone() };
-    let owner = Some(v1::Owner { user: user.clone(), revocation_epoch: Some(3), labels: vec![label.clone()] });
+    let fields = || vec![v1::Field { name: id(), value: user() }; 2];
+    let label = || v1::Label { name: id(), value: user() };
+    let owner = || Some(v1::Owner { user: user(), revocation_epoch: Some(3), labels: vec![label()] });
     let expiry = Some(v1::Expiry { when: Some(v1::expiry::When::AfterMs(60_000)) });
-    let version = Some(v1::Version { epoch: 1, home_epoch: 0, sequence: 8 });
-    let create = v1::CreateRequest {
-        request,
-        id: id.clone(),
-        fields: fields.clone(),
-        expiry,
-        owner: owner.clone(),
-        made_at_ms: Some(5),
-        slot: Some(77),
-    };
-    let put = v1::PutRequest {
-        request,
-        id: id.clone(),
-        fields: fields.clone(),
-        if_version: version,
-        expiry,
-        owner: owner.clone(),
-    };
-    let patch = v1::PatchRequest {
-        request,
-        id: id.clone(),
-        set: fields.clone(),
-        remove: vec![user.clone()],
-        if_version: version,
-        expiry,
-        owner: owner.clone(),
-    };
+    let if_version = Some(v1::Version { epoch: 1, home_epoch: 0, sequence: 8 });
+    let (made_at_ms, slot, remove) = (Some(5), Some(77), vec![user()]);
+    let create = v1::CreateRequest { request, id: id(), fields: fields(), expiry, owner: owner(), made_at_ms, slot };
+    let put = v1::PutRequest { request, id: id(), fields: fields(), if_version, expiry, owner: owner() };
+    let patch = v1::PatchRequest { request, id: id(), set: fields(), remove, if_version, expiry, owner: owner() };
     let rename = v1::RenameRequest {
         request,
-        id: id.clone(),
-        new_id: user.clone(),
+        id: id(),
+        new_id: user(),
         made_at_ms: None,
-        set: fields,
-        remove: vec![user.clone()],
+        set: fields(),
+        remove: vec![user()],
         expiry,
-        owner,
-        if_version: version,
+        owner: owner(),
+        if_version,
     };
-    let get = v1::GetRequest {
-        id: id.clone(),
-        fields: vec![user.clone()],
-        summary: false,
-        token: "1.2.3.4.5".to_owned(),
-        stale_ms: Some(60_000),
-    };
-    let filter = v1::Filter {
-        user: Some(user.clone()),
-        label: Some(label),
-        expiring_within_ms: Some(1),
-        kind: 2,
-        pattern: Some(id.clone()),
-    };
+    let token = "1.2.3.4.5".to_owned();
+    let get = v1::GetRequest { id: id(), fields: vec![user()], summary: false, token, stale_ms: Some(60_000) };
+    let pattern = Some(id());
+    let filter = v1::Filter { user: Some(user()), label: Some(label()), expiring_within_ms: Some(1), kind: 2, pattern };
     let bodies = [
         create.encode_to_vec(),
         put.encode_to_vec(),
         patch.encode_to_vec(),
         get.encode_to_vec(),
-        v1::TouchRequest { request, id: id.clone() }.encode_to_vec(),
+        v1::TouchRequest { request, id: id() }.encode_to_vec(),
         rename.encode_to_vec(),
-        v1::RevokeRequest { user, wait_ms: Some(100) }.encode_to_vec(),
-        v1::ListRequest { filter: Some(filter), page_size: 10, page_token: id.clone() }.encode_to_vec(),
-        v1::WatchRequest { ids: vec![id], resume_token: Default::default(), keep_alive_ms: 1_000 }.encode_to_vec(),
+        v1::RevokeRequest { user: user(), wait_ms: Some(100) }.encode_to_vec(),
+        v1::ListRequest { filter: Some(filter), page_size: 10, page_token: id() }.encode_to_vec(),
+        v1::WatchRequest { ids: vec![id()], resume_token: Default::default(), keep_alive_ms: 1_000 }.encode_to_vec(),
     ];
     Corpus {
         inputs: bodies.into_iter().zip(0_u8..).map(|(body, kind)| [&[kind], &body[..]].concat()).collect(),

@@ -1,9 +1,7 @@
 //! The workload while a region is lost. Its users only write, since reads may be stale until the region is reconciled.
 
 use crate::world::loads::until_known;
-use anyhow::bail;
 use sojourn_test_kit::{
-    client::resp::Reply,
     cluster::{Cluster, Region},
     history::{History, Operation},
     in_parallel,
@@ -113,9 +111,8 @@ fn log_out_next(user: &mut User) -> Step {
 
 /// Also waits for replication: a write in a region that lacks the session would create another one, with another home.
 fn create_sessions(regions: &[Region], users: Vec<&mut User>) -> anyhow::Result<()> {
-    let before = in_parallel(regions, |region| match region.first().connect()?.until_answered(&[b"DBSIZE"])? {
-        Reply::Int(count) => Ok(u64::try_from(count)?),
-        other => bail!("sessions cannot be counted: {other:?}"),
+    let before: Vec<u64> = in_parallel(regions, |region| {
+        Ok(redis::from_redis_value(region.first().connect()?.until_answered(&[b"DBSIZE"])?)?)
     })?;
     let created = in_parallel(users, |user| {
         let home = &regions[home(&user.sessions[0]).expect("ids name their home")];
