@@ -135,7 +135,7 @@ impl Table for Settings {
         SETTINGS.iter().map(|setting| {
             let default = match setting.name {
                 "consistency" => "that of the namespace `default`".to_owned(),
-                "travel" => "true, or false in a cluster from before 0.5.0".to_owned(),
+                "travel" => "true, but false in some clusters from before 0.7.0".to_owned(),
                 _ => (setting.show)(&sojourn_core::policy::Policy::default()),
             };
             let default = if default.is_empty() { String::new() } else { format!(" [initial value: {default}]") };
