@@ -6,8 +6,10 @@ use crate::{
 };
 use bytes::Bytes;
 use sojourn_client::{ChangeKind, Changes, Client, Event, NewSession, Patch, SessionId};
+use sojourn_cluster::backend::Backend;
 use sojourn_core::policy::Policy;
 use sojourn_proto::sessions::v1;
+use sojourn_test_kit::eventually;
 use std::collections::BTreeSet;
 use tonic::Streaming;
 
@@ -98,9 +100,9 @@ async fn a_watch_goes_on_through_the_death_of_leaders_and_of_its_own_node() {
     let mut region = Region::start_sharded(2).await;
     region.create_namespace("w", Policy::default()).await;
     let client = region.builder("w").connect().await.expect("connected");
-    let leader = region.leader(0);
+    let leaders = region.leaders().await;
     // Two shards have two leaders at most.
-    let follower = (0..3).find(|node| (0..2).all(|shard| region.leader(shard) != *node)).expect("one leads nothing");
+    let (leader, follower) = (leaders[0], (0..3).find(|node| !leaders.contains(node)).expect("one leads nothing"));
     let mut watched = watch_at(&region, follower, Bytes::new()).await;
     let begun = message(&mut watched).await;
     assert!(!begun.lagged && begun.changes.is_empty() && !begun.resume_token.is_empty());
@@ -116,7 +118,9 @@ async fn a_watch_goes_on_through_the_death_of_leaders_and_of_its_own_node() {
     told_once(&mut resumed, more.clone()).await;
     told_once(&mut watched, more).await;
 
-    // A node that did not listen meanwhile cannot know, and says so.
+    // A node that did not listen meanwhile cannot know, and says so. One that is behind would still tell everything.
+    let applied = |node| Vec::from_iter(region.node(node).store.topology().shards.values().map(|shard| shard.applied));
+    eventually("the leader is not behind", async || applied(leader) == applied(follower)).await;
     let lagged = message(&mut watch_at(&region, leader, token).await).await;
     assert!(lagged.lagged && lagged.changes.is_empty());
 
