@@ -62,7 +62,8 @@ fn a_witness_makes_failover_automatic_and_holds_no_session() -> anyhow::Result<(
 }
 
 fn with_admitted_witness() -> anyhow::Result<Cluster> {
-    let mut cluster = Cluster::prepare(&Spec { unlisted: Some(2), ..crate::spec_with_defaults("na,eu,tie", 1) })?;
+    let spec = crate::spec_with_defaults("na,eu,tie", 1).delays(&[("eu", "tie", 100)]);
+    let mut cluster = Cluster::prepare(&Spec { unlisted: Some(2), ..spec })?;
     cluster.regions_mut()[2].configure(0, "region.witness", "true");
     cluster.regions_mut().iter_mut().try_for_each(|region| region.start_node(0))?;
     cluster.regions_mut()[..2].iter_mut().try_for_each(|region| region.wait_ready())?;
@@ -120,5 +121,28 @@ fn the_last_region_can_go_on_without_a_witness_that_was_not_retired() -> anyhow:
     assert_eq!(cluster.served_at(na(0), "EXISTS session"), ":1");
     cluster.done(&["region", "retire", "tie"]);
     assert_eq!(cluster.served_at(na(0), "SET other v EX 3600"), "+OK");
+    Ok(())
+}
+
+#[test]
+#[ignore = "waits for a failover: run by .ci/full"]
+fn a_region_that_reaches_the_witness_first_misses_no_new_session() -> anyhow::Result<()> {
+    let cluster = with_admitted_witness()?;
+    assert_eq!(cluster.served_at(eu(0), "SET old user EX 3600"), "+OK");
+    cluster.wait_for_count(na(0), 1);
+    [0, 2].into_iter().try_for_each(|other| cluster.cut(1, other, false))?;
+    until("eu is failed over", || cluster.get("/v1/regions")["regions"][1]["phase"] == "open");
+    assert_eq!(cluster.served_at(na(0), "MSET new0 user new1 user new2 user new3 user"), "+OK");
+
+    let lookups = Vec::from_iter((0..4).map(|number| cluster.send(eu(0), &format!("EXISTS new{number}\r\n"))));
+    cluster.heal();
+    cluster.cut(1, 0, false)?;
+    until("eu knows of its failover", || {
+        cluster.shown_at(eu(0) + 1, &["region", "status"])["regions"][1]["phase"] != "serving"
+    });
+    cluster.heal();
+    for reply in lookups.into_iter().map(|mut lines| lines.next().expect("a reply")) {
+        assert!(reply == ":1" || reply.starts_with('-'), "{reply}");
+    }
     Ok(())
 }

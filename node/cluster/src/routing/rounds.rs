@@ -178,7 +178,10 @@ impl SessionRouter {
 
     /// Whether so many regions are a majority, together with the witness if it answers. It cannot vouch for replicas that are behind.
     pub(super) fn is_majority(&self, world: &sojourn_core::control::ControlState, regions: usize) -> bool {
-        let has_witness = world.witness().is_some_and(|witness| self.is_up(witness.id)) && !world.is_behind(self.here);
+        // Without a lease, this region may have been failed over, and so be behind, without knowing it.
+        let has_lease = || world.regions.values().any(|home| self.leases.is_valid(home.id, home.epoch));
+        let is_current = || !world.is_behind(self.here) && (!world.is_leased(self.here) || has_lease());
+        let has_witness = world.witness().is_some_and(|witness| self.is_up(witness.id)) && is_current();
         2 * (regions + usize::from(has_witness)) > world.sites().count()
     }
 
