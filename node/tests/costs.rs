@@ -2,8 +2,8 @@
 
 use sojourn_cluster::backend::Backend;
 use sojourn_core::{
-    Command, Condition, Expiry, Key, NamespaceId, Op, RegionId, State, command::ExpireCondition, control::EPOCH_ALONE,
-    policy::Policy,
+    Command, Condition, Expiry, Key, NamespaceId, Op, Outcome, Owner, RegionId, Rules, State, command::ExpireCondition,
+    logins::LoginRules, policy::Policy,
 };
 use sojourn_test_kit::cluster::in_process::{NODES, Region};
 use std::{
@@ -131,23 +131,32 @@ async fn the_same_holds_with_three_regions() {
     check(&Region::start_world([("na", 1), ("eu", 1), ("apac", 1)]).await[0]).await;
 }
 
-/// They are the record before and the record after, which the change feed keeps, each with its value.
 #[test]
-fn a_replica_allocates_four_times_for_an_extension() {
-    let (key, expiry) = (Key::new(NamespaceId(0), b"a").expect("a key"), Expiry::After { ms: 3_600_000 });
-    let other = Key::new(NamespaceId(0), b"b").expect("a key");
-    let (mut state, mut effects) = (State::new(RegionId(0), EPOCH_ALONE), Vec::with_capacity(2 * ROUNDS));
-    let mut allocations = |round: usize, key: &Key, op| {
-        let (command, before) = (Command::new(key.clone(), Policy::default().rules(false), op), COUNTS.get().0);
-        state.apply(1_800_000_000_000 + round as u64, command, &mut effects);
-        COUNTS.get().0 - before
-    };
-    let set = || Op::Set { value: [b'v'; 150].into(), expiry, condition: Condition::Always, get: false, owner: None };
-    allocations(0, &key, set());
-    let extensions = (1..ROUNDS).map(|round| {
-        // The last record that was written stays unpacked.
-        allocations(round, &other, set());
-        allocations(round, &key, Op::SetExpiry { expiry, condition: ExpireCondition::Always })
-    });
-    assert_eq!(extensions.min(), Some(4));
+fn a_replica_allocates_nothing_for_an_extension_but_a_block_for_the_change_feed() {
+    const EXTENSIONS: u64 = 1_000;
+    let keys = [b"a", b"b"].map(|id| Key::new(NamespaceId(0), id).expect("a key"));
+    let expiry = Expiry::After { ms: 3_600_000 };
+    let logins = LoginRules { lifetime_ms: 86_400_000, records_logins: true, ..LoginRules::default() };
+    let rules = Rules { logins, ..Policy::default().rules(false) };
+    for is_alone in [true, false] {
+        let (mut state, mut effects) = (State::new(RegionId(0), 1), Vec::with_capacity(2 * EXTENSIONS as usize));
+        let mut apply = |ms: u64, op| {
+            let command = Command::new(keys[ms as usize % 2].clone(), rules, op);
+            state.apply(1_800_000_000_000 + ms, command, &mut effects)
+        };
+        if !is_alone {
+            apply(0, Op::Assume { home: RegionId(1), epoch: 2 });
+        }
+        for (ms, user) in [(0, None), (1, Some(Box::new(Owner { user: b"ann"[..].into(), ..Owner::default() })))] {
+            let value = [b'v'; 150].into();
+            apply(ms, Op::Set { value, expiry, condition: Condition::Always, get: false, owner: user });
+        }
+        let before = COUNTS.get().0;
+        for ms in 2..2 + EXTENSIONS {
+            assert_eq!(apply(ms, Op::SetExpiry { expiry, condition: ExpireCondition::Always }), Outcome::Count(1));
+        }
+        // A block holds over 100 copies. A record moves when its age or its version needs another byte.
+        let allocations = COUNTS.get().0 - before;
+        assert!(allocations <= 30, "{allocations} allocations for {EXTENSIONS} extensions");
+    }
 }

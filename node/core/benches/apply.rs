@@ -4,7 +4,7 @@
 
 use sojourn_core::{
     Command, Condition, Expiry, Fields, Key, NamespaceId, Op, Projection, Query, RegionId, Request, State,
-    policy::Policy,
+    command::ExpireCondition, policy::Policy,
 };
 use std::time::Instant;
 
@@ -29,8 +29,8 @@ fn command(sequence: u64, number: u64, op: Op) -> Command {
     }
 }
 
-fn set() -> Op {
-    let value = vec![b'x'; VALUE_BYTES].into();
+fn set(bytes: usize) -> Op {
+    let value = vec![b'x'; bytes].into();
     Op::Set { value, expiry: Expiry::After { ms: 3_600_000 }, condition: Condition::Always, get: false, owner: None }
 }
 
@@ -65,8 +65,8 @@ fn report(name: &str, begin: Instant) {
 
 fn main() {
     let mut strings = State::new(RegionId(0), 1);
-    apply("SET new and old, 1 KiB", &mut strings, 1, |_| set());
-    apply("SET old, 1 KiB", &mut strings, 1 + OPERATIONS, |_| set());
+    apply("SET new and old, 1 KiB", &mut strings, 1, |_| set(VALUE_BYTES));
+    apply("SET old, 1 KiB", &mut strings, 1 + OPERATIONS, |_| set(VALUE_BYTES));
     let queries: Vec<Query> =
         (0..OPERATIONS).map(|number| Query::Get { key: key(spread(number)), projection: Projection::Whole }).collect();
     let begin = Instant::now();
@@ -77,6 +77,12 @@ fn main() {
     let found = found.count();
     report("GET, 1 KiB", begin);
     println!("{found} found");
+    let mut small = State::new(RegionId(0), 1);
+    apply("SET new and old, 150 bytes", &mut small, 1, |_| set(150));
+    apply("EXPIRE, 150 bytes", &mut small, 1 + OPERATIONS, |_| Op::SetExpiry {
+        expiry: Expiry::After { ms: 3_600_000 },
+        condition: ExpireCondition::Always,
+    });
     let mut hashes = State::new(RegionId(0), 1);
     apply("HSET 10 fields, new and old", &mut hashes, 1, |_| Op::HashSet {
         fields: fields(10, "a value"),

@@ -222,7 +222,7 @@ impl Feed {
 }
 
 fn bytes_of(effect: &Effect) -> u64 {
-    let body_bytes = effect.edited.as_ref().map_or_else(|| effect.record.body_bytes(), |edited| edited.bytes);
+    let body_bytes = effect.edited.as_ref().map_or_else(|| effect.record.header().body_bytes(), |edited| edited.bytes);
     EFFECT_OVERHEAD_BYTES + effect.key.id().len() as u64 + body_bytes
 }
 

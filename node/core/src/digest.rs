@@ -28,7 +28,7 @@ pub(crate) fn is_alike(one: &Record, other: &Record) -> bool {
 }
 
 /// The parts of a record that the digest covers, besides its owner.
-fn shape(record: &Record) -> [u64; 9] {
+fn shape(record: &Record) -> [u64; 8] {
     let Version { epoch, home_epoch, sequence } = record.version;
     let Incarnation { stamp, region } = record.incarnation;
     [
@@ -40,17 +40,31 @@ fn shape(record: &Record) -> [u64; 9] {
         record.stored_deadline(),
         record.body_bytes(),
         record.field_count(),
-        u64::from(record.owner.is_some()),
     ]
 }
 
 /// The contribution of a live session to its slot's sum.
 pub(crate) fn share(key: &Key, record: &Record) -> u64 {
-    let mut mixed = shape(record).into_iter().fold(name(key), mix);
-    let Some(owner) = record.owner.as_deref() else { return mixed };
-    mixed = mix(mix_bytes(mixed, &owner.user), owner.revocation_epoch);
-    owner.for_each_stored_label(|name, value| mixed = mix_bytes(mix_bytes(mixed, name), value));
-    mixed
+    let owner = record.owner.as_deref();
+    let mut share = Share::new(key, record, owner.map(|owner| (&*owner.user, owner.revocation_epoch)));
+    owner.inspect(|owner| owner.for_each_stored_label(|name, value| share.add_label(name, value)));
+    share.0
+}
+
+/// A [`share`] from the parts of a record.
+pub(crate) struct Share(pub u64);
+
+impl Share {
+    /// With the user and the revocation epoch of the owner, if there is one.
+    pub fn new(key: &Key, header: &Record, owner: Option<(&[u8], u64)>) -> Self {
+        let mixed = mix(shape(header).into_iter().fold(name(key), mix), owner.is_some().into());
+        Self(owner.map_or(mixed, |(user, revocation_epoch)| mix(mix_bytes(mixed, user), revocation_epoch)))
+    }
+
+    /// For each stored label, in order.
+    pub fn add_label(&mut self, name: &[u8], value: &[u8]) {
+        self.0 = mix_bytes(mix_bytes(self.0, name), value);
+    }
 }
 
 /// The contribution of a record that is kept aside during a slot move, live or ended. It covers everything that a

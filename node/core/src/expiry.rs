@@ -27,8 +27,7 @@ impl Times {
             Some(_) | None => fresh,
         };
         let start = current.and_then(|record| rules.logins.start_of(record));
-        let absolute_deadline =
-            absolute_deadline.min(start.map_or(NEVER, |at| at.saturating_add(rules.logins.lifetime_ms)));
+        let lifetime_end = start.map_or(NEVER, |at| at.saturating_add(rules.logins.lifetime_ms));
         let after = |ms: u64| {
             let ms = rules.capped_ms(ms);
             (ms, stamp.saturating_add(ms))
@@ -45,8 +44,15 @@ impl Times {
             Expiry::At { ms } => after(ms - stamp),
             Expiry::Never => (0, NEVER),
         };
-        let idle_deadline = if idle_deadline == NEVER { NEVER } else { idle_deadline.min(absolute_deadline) };
-        Self { idle_timeout_ms, idle_deadline, absolute_deadline }
+        Self { idle_timeout_ms, idle_deadline, absolute_deadline }.until(lifetime_end)
+    }
+
+    /// These times for a session that ends at `end` at the latest.
+    #[must_use]
+    pub fn until(self, end: Stamp) -> Self {
+        let absolute_deadline = self.absolute_deadline.min(end);
+        let idle_deadline = if self.idle_deadline == NEVER { NEVER } else { self.idle_deadline.min(absolute_deadline) };
+        Self { idle_deadline, absolute_deadline, ..self }
     }
 
     /// The same for writes that extend the idle deadline unless the client states another one.

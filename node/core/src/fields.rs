@@ -37,6 +37,15 @@ pub(crate) enum FlatFields<'a> {
 }
 
 impl FlatFields<'_> {
+    /// Their [`Fields::bytes`] and their number.
+    pub fn size(&self) -> (u64, u64) {
+        let (bytes, count) = match *self {
+            Self::Value(value) => (value.len(), 1),
+            Self::Pairs(pairs) => (Packed(pairs).bytes(), Packed(pairs).len() as u64),
+        };
+        (bytes as u64 + FIELD_OVERHEAD_BYTES * count, count)
+    }
+
     pub fn to_fields(&self) -> Fields {
         Fields(match *self {
             Self::Value(bytes) => Repr::Value(bytes.into()),

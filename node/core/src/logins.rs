@@ -32,8 +32,12 @@ pub struct LoginRules {
 impl LoginRules {
     /// When the lifetime of a live record began; `None` if it has no such limit, like a lock or a counter.
     pub(crate) fn start_of(&self, record: &Record) -> Option<Stamp> {
-        let owner = record.owner.as_deref().filter(|_| self.lifetime_ms > 0)?;
-        owner.login.created_at.or((!owner.user.is_empty()).then_some(record.incarnation.stamp))
+        self.start(record.login(), user_of(record.owner.as_deref()).is_some(), record.incarnation)
+    }
+
+    /// The same from its parts.
+    pub(crate) fn start(&self, login: &Login, has_user: bool, incarnation: Incarnation) -> Option<Stamp> {
+        login.created_at.or(has_user.then_some(incarnation.stamp)).filter(|_| self.lifetime_ms > 0)
     }
 }
 

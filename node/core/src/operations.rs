@@ -854,6 +854,13 @@ impl Op {
         }
     }
 
+    /// The key of its command, and then the other keys that it names. Without any, this takes no allocation.
+    pub(crate) fn keys_with<'a>(&'a self, key: &'a Key) -> impl Iterator<Item = &'a Key> {
+        let mut others = Vec::new();
+        self.push_keys(&mut others);
+        std::iter::once(key).chain(others)
+    }
+
     /// Adds the keys that the operation names besides its own.
     pub fn push_keys<'a>(&'a self, keys: &mut Vec<&'a Key>) {
         match self {

@@ -1,6 +1,7 @@
 //! The binary form of numbers, bytes, text and collections.
 
 use super::{Reader, Wire, WireError, Writer, put_varint};
+use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 
 macro_rules! wire_unsigned {
@@ -134,6 +135,18 @@ impl<T: Wire> Wire for Vec<T> {
             }
             Ok(values)
         })
+    }
+}
+
+/// The same form as a `Vec`.
+impl<T: Wire, const N: usize> Wire for SmallVec<T, N> {
+    fn put(&self, out: &mut Writer) {
+        put_varint(self.len() as u64, out);
+        self.iter().for_each(|value| value.put(out));
+    }
+    fn take(input: &mut Reader<'_>) -> Result<Self, WireError> {
+        let count = input.length()?;
+        input.nested(|input| (0..count).map(|_| T::take(input)).collect())
     }
 }
 

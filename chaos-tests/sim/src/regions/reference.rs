@@ -272,7 +272,7 @@ impl Reference {
             for (Effect { key: changed, record, .. }, base) in told {
                 let home =
                     if matches!(op, Op::CommitMove { .. } | Op::MoveTombstone { .. }) { home } else { record.home };
-                let by = by(home, state.acts_for(home).unwrap_or(0));
+                let (by, record) = (by(home, state.acts_for(home).unwrap_or(0)), record.to_arc());
                 self.histories.entry(changed).or_default().push(Change { region, by, base, record, settled });
             }
             match (op, &outcome) {

@@ -102,7 +102,15 @@ impl Backend for OneShard {
         let outcomes = commands.into_iter().map(|command| Ok(state.apply(NOW, command, &mut effects))).collect();
         for (ordinal, effect) in (0..).zip(effects) {
             let Effect { key, event, record, created, .. } = effect;
-            self.tell(Notice::Changed { key, event, shard: SHARD, index: 1, ordinal, record, created });
+            self.tell(Notice::Changed {
+                key,
+                event,
+                shard: SHARD,
+                index: 1,
+                ordinal,
+                record: record.to_arc(),
+                created,
+            });
         }
         answered(outcomes)
     }

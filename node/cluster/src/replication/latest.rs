@@ -12,10 +12,11 @@ use std::{
 
 /// The latest record of each session that changed, with the edits since the previous batch if all writes were edits.
 #[derive(Default)]
-pub(super) struct Latest(BTreeMap<Key, (Arc<Record>, Option<Vec<Arc<Edited>>>)>);
+pub(super) struct Latest(BTreeMap<Key, (Arc<Record>, Option<Vec<Edited>>)>);
 
 impl Latest {
     pub fn add(&mut self, Effect { key, record, edited, .. }: Effect) {
+        let record = record.to_arc();
         let (latest, edits) = self.0.entry(key).or_insert_with(|| (record.clone(), Some(Vec::new())));
         *latest = record;
         match (&mut *edits, edited) {
@@ -39,7 +40,7 @@ impl Latest {
                 records.push((key, Arc::unwrap_or_clone(record)));
                 continue;
             };
-            let mut names: Vec<&[u8]> = edited.iter().flat_map(|edited| &edited.names).map(|name| &**name).collect();
+            let mut names: Vec<&[u8]> = edited.iter().flat_map(|edited| &*edited.names).map(|name| &**name).collect();
             names.sort_unstable();
             names.dedup();
             edits.insert(key.clone(), Edit::of(fields, names));

@@ -199,7 +199,7 @@ async fn followers_are_told_whole_sessions(node: &RegionNode) {
         };
         let mut effects = entries.into_iter().flat_map(|entry| entry.effects);
         match effects.find(|effect| effect.key == key(number)) {
-            Some(effect) => break effect.record,
+            Some(effect) => break effect.record.to_arc(),
             // This replica applies it a moment later than the leader.
             None => fed.await,
         }

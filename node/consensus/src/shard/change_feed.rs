@@ -41,9 +41,11 @@ impl Sessions {
                 for effect in std::mem::take(effects) {
                     // A session whose fields are on disk only, because it was merely touched since, is still sent
                     // with all its fields.
-                    let record =
-                        if effect.record.is_cold() { self.whole(&effect.key).await? } else { Some(effect.record) };
-                    effects.extend(record.map(|record| Effect { record, ..effect }));
+                    if !effect.record.is_cold() {
+                        effects.push(effect);
+                    } else if let Some(record) = self.whole(&effect.key).await? {
+                        effects.push(Effect { record: record.into(), ..effect });
+                    }
                 }
             }
         }

@@ -244,6 +244,7 @@ impl Sessions {
         self.turnover.add(stamp, &effects);
         if self.notices.receiver_count() > 0 {
             for (ordinal, Effect { key, event, record, created, .. }) in (0..).zip(effects.iter().cloned()) {
+                let record = record.to_arc();
                 let notice = Notice::Changed { key, event, shard: self.shard, index, ordinal, record, created };
                 // There may be no receivers any more.
                 let _listeners = self.notices.send(Arc::new(notice));

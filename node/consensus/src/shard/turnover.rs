@@ -35,6 +35,7 @@ impl TurnoverCounts {
             if !told || is_renamed || key.namespace().is_reserved() {
                 continue;
             }
+            let record = record.header();
             match record.life.get() {
                 // Clients often create a session and set its deadline right after, in the same entry.
                 Life::Live if record.incarnation.stamp == stamp && last != Some(key) => {

@@ -4,11 +4,11 @@
 //! little-endian and have `width` bytes. The ends give the position of any name without reading those before it, so a
 //! name is found by binary search.
 
-use std::sync::Arc;
+use std::{ops::Deref, sync::Arc};
 
 /// An empty slice stands for no pairs.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Packed(pub Arc<[u8]>);
+pub(super) struct Packed<Bytes = Arc<[u8]>>(pub Bytes);
 
 /// Possible widths of numbers; the narrowest that fits is used. Most sessions have less than 64 KiB.
 const WIDTHS: [usize; 3] = [2, 4, 8];
@@ -59,7 +59,9 @@ impl Packed {
         out.extend_from_slice(&pieces[old_end..]);
         Self(out.into())
     }
+}
 
+impl<Bytes: Deref<Target = [u8]>> Packed<Bytes> {
     /// The number of pairs.
     pub fn len(&self) -> usize {
         if self.0.is_empty() { 0 } else { self.number(0) }

@@ -118,7 +118,7 @@ impl Login {
     }
 
     /// Returns whether the label is one of these, with a valid value.
-    fn read_label(&mut self, name: &[u8], value: &[u8]) -> bool {
+    pub(crate) fn read_label(&mut self, name: &[u8], value: &[u8]) -> bool {
         match name {
             ANONYMOUS_UNTIL => set(&mut self.anonymous_until, read_stamp(value)),
             CREATED => set(&mut self.created_at, read_stamp(value)),

@@ -1,7 +1,7 @@
 //! The context in which one operation is applied: the few methods that change records.
 //!
-//! Records are shared with readers of earlier results, so a write creates a new record and never changes one in
-//! place.
+//! Records are shared with readers of earlier results, so a write creates a new record. Only [extensions](super::extensions)
+//! change one in place.
 
 use super::{
     Edited, Edition, Effect, Ended, Event, SESSION_BYTES_MAX, State, bans::LOGIN_BAN_MS, dirty_records::Part, edits,
@@ -418,7 +418,8 @@ impl ApplyContext<'_> {
         let deleted = crate::late_saves::Basis::deleted_by(key, before.as_deref(), &record, self.stamp);
         let edited = before.and_then(|before| Edited::between(*region, &before, &record, is_unchanged));
         let created = is_other && record.life == Life::Live;
-        self.effects.push(Effect { key: key.clone(), event, record: record.clone(), told, created, deleted, edited });
+        let changed = record.clone().into();
+        self.effects.push(Effect { key: key.clone(), event, record: changed, told, created, deleted, edited });
         record
     }
 
@@ -444,27 +445,6 @@ impl ApplyContext<'_> {
             self.with_login(key, Some(old), self.live_record(old.incarnation, version, old.home, contents, times)),
             event,
         )
-    }
-
-    /// Changes the times of a live session. They are part of the body, so this creates a new version.
-    pub fn retime(&mut self, key: &Key, old: &Record, times: Times, event: Event) {
-        let version = self.next_version(key, old.home, old.version);
-        self.place(key, self.with_login(key, Some(old), self.retimed(old, times, version)), event);
-    }
-
-    /// Moves the idle deadline of a live session without a new version.
-    pub fn touch(&mut self, key: &Key, old: &Record, times: Times) -> Arc<Record> {
-        let mut touched = self.retimed(old, times, old.version);
-        // Replicas keep the later time of one version, and its last write may have been stamped by another region's clock.
-        if self.state.edition >= Edition::Format12 {
-            touched.written = touched.written.max(old.written);
-        }
-        self.place(key, touched, Event::Touched)
-    }
-
-    fn retimed(&self, old: &Record, times: Times, version: Version) -> Record {
-        let Times { idle_timeout_ms, idle_deadline, absolute_deadline } = times;
-        Record { version, written: self.stamp, idle_timeout_ms, idle_deadline, absolute_deadline, ..old.clone() }
     }
 
     /// A record that comes under `key` from another id: it ends when its new id states, at the latest.

@@ -3,7 +3,7 @@
 use super::{
     Event, State,
     changes::{Change, Changes},
-    records::Records,
+    records::{PackedRecord, Records},
 };
 use crate::{ids::Key, session::Record};
 use std::{collections::btree_map::Entry, mem::take, sync::Arc};
@@ -52,12 +52,24 @@ impl DirtyRecords {
         part: Part,
     ) {
         let is_small = !record.is_large() && before.is_none_or(|before| !before.is_large());
-        let packed = records.packed(key).filter(|_| is_small);
-        self.last_number += 1;
-        match packed.and_then(|packed| self.changes.packed.insert(key.position(), packed, part, self.last_number)) {
-            Some(bytes) => self.bytes += bytes,
-            None => self.note(key, before, Some(record), part),
+        if !records.packed(key).is_some_and(|packed| is_small && self.copy(key, packed, part)) {
+            self.note(key, before, Some(record), part);
         }
+    }
+
+    /// The same for a packed record that is not large, and was not before.
+    pub(super) fn note_packed(&mut self, key: &Key, packed: &PackedRecord, part: Part) {
+        if !self.copy(key, packed, part) {
+            self.note(key, None, Some(&packed.unpack()), part);
+        }
+    }
+
+    /// Returns false if another key has the position.
+    fn copy(&mut self, key: &Key, packed: &PackedRecord, part: Part) -> bool {
+        self.last_number += 1;
+        let added = self.changes.packed.insert(key.position(), packed, part, self.last_number);
+        self.bytes += added.unwrap_or(0);
+        added.is_some()
     }
 
     /// The same for any record.

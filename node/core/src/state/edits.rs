@@ -17,17 +17,17 @@ const BRANCHES_BYTES: u64 = 1 << 10;
 const UNCHANGED_BYTES_MIN: u64 = 64;
 
 /// The fields that one write to a large session changed.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Edited {
     /// Their names.
-    pub names: Vec<Box<[u8]>>,
+    pub names: Arc<[Box<[u8]>]>,
     /// Roughly the memory that the new version takes beside the previous one.
     pub bytes: u64,
 }
 
 impl Edited {
     /// `None` if followers should get all fields of `after`.
-    pub(super) fn between(here: RegionId, before: &Record, after: &Record, is_unchanged: bool) -> Option<Arc<Self>> {
+    pub(super) fn between(here: RegionId, before: &Record, after: &Record, is_unchanged: bool) -> Option<Self> {
         if !before.is_large() {
             // After a failover or a move, the earlier version came in another stream, which a follower may lag in.
             // Joining a cluster begins an epoch too, but in the same region.
@@ -37,12 +37,12 @@ impl Edited {
                 has_same_primary && (before.home, before.is_frozen()) == (after.home, after.is_frozen());
             let bytes = after.body_bytes();
             let is_worth_it = is_unchanged && bytes >= UNCHANGED_BYTES_MIN && has_same_stream;
-            return is_worth_it.then(|| Arc::new(Self { names: Vec::new(), bytes }));
+            return is_worth_it.then(|| Self { names: Arc::default(), bytes });
         }
         // Fields on disk do not change.
-        let Some(new) = after.fields() else { return Some(Arc::default()) };
+        let Some(new) = after.fields() else { return Some(Self::default()) };
         let old = before.fields()?;
-        Some(Arc::new(Self { names: new.changed_names(old)?, bytes: BRANCHES_BYTES + new.unshared_bytes(old) }))
+        Some(Self { names: new.changed_names(old)?.into(), bytes: BRANCHES_BYTES + new.unshared_bytes(old) })
     }
 }
 

@@ -1,6 +1,9 @@
 //! What one replica knows of the use of a session. It is not part of the replicated state.
 
-use crate::{ids::Stamp, session::Record};
+use crate::{
+    ids::Stamp,
+    session::{Life, Record},
+};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 #[derive(Debug, Default)]
@@ -17,6 +20,16 @@ impl LastUse {
 
     /// The unit of that time. Six years fit, and no read is that long after the last change.
     const UNIT_MS: u64 = 100;
+
+    /// That of a session that has just been written.
+    pub fn now() -> Self {
+        Self { read: Self::MARK.into(), ..Self::default() }
+    }
+
+    /// The unlogged deadline of `before`, if it also holds for `after`. A touch stays as long as the version does.
+    pub fn kept_touch(&self, before: &Record, after: &Record) -> Option<Stamp> {
+        self.touched(before).filter(|_| before.rank() == after.rank() && after.life == Life::Live)
+    }
 
     /// Returns false if the deadline is too far ahead to be kept here.
     pub fn touch(&self, record: &Record, deadline: Stamp) -> bool {

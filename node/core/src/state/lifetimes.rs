@@ -1,4 +1,4 @@
-//! Operations on the end of sessions: deadlines stated by clients, `EXPIRE`, destroy, expiry, `RESTORE`.
+//! Operations on the end of sessions: destroy, expiry, `RESTORE`.
 
 use super::{
     Edition, Event,
@@ -6,11 +6,9 @@ use super::{
     sessions::written,
 };
 use crate::{
-    Bug,
-    command::{ExpireCondition, Expiry, Op, Outcome, Refusal},
-    expiry::Times,
-    ids::{Key, NEVER, Stamp},
-    session::{Kind, Life, Record, Version},
+    command::{Op, Outcome, Refusal},
+    ids::{Key, Stamp},
+    session::{Kind, Life, Version},
 };
 
 impl ApplyContext<'_> {
@@ -64,52 +62,5 @@ impl ApplyContext<'_> {
             self.end(key, true);
         }
         Outcome::Count(i64::from(due))
-    }
-
-    /// Extends the idle deadline to what a leader has already confirmed, even if the stamp is past the old deadline:
-    /// nobody was told yet that the session has ended, otherwise its end would be in the log.
-    pub(super) fn extend(&mut self, key: &Key, version: Option<Version>, deadline: Stamp) -> Outcome {
-        let Some(old) = self.state.records.get(key) else { return Outcome::Count(0) };
-        let bound = if self.state.plants.has(Bug::TouchPastAbsolute) { Stamp::MAX } else { old.absolute_deadline };
-        let idle_deadline = deadline.min(bound);
-        let same = self.state.orders(key, &old)
-            && old.life == Life::Live
-            && version.is_none_or(|version| version == old.version);
-        let later = same && old.idle_timeout_ms > 0 && idle_deadline > old.idle_deadline;
-        if later {
-            let Record { idle_timeout_ms, absolute_deadline, .. } = *old;
-            self.touch(key, &old, Times { idle_timeout_ms, idle_deadline, absolute_deadline });
-        }
-        Outcome::Count(i64::from(later))
-    }
-
-    fn set_expiry(&mut self, key: &Key, expiry: Expiry, condition: ExpireCondition) -> Outcome {
-        let Some(record) = self.live(key) else {
-            if (Op::SetExpiry { expiry, condition }).logs_out(self.stamp) {
-                self.delete_missing(key);
-            }
-            return Outcome::Count(0);
-        };
-        let is_timed = record.idle_timeout_ms > 0;
-        let deadline = Some(record.idle_deadline).filter(|deadline| is_timed && *deadline != NEVER);
-        let is_met = if expiry == Expiry::Never {
-            is_timed
-        } else {
-            condition.is_met(deadline, self.times(expiry, Some(&record)).idle_deadline)
-        };
-        if is_met {
-            self.expire_at(key, &record, expiry);
-        }
-        Outcome::Count(i64::from(is_met))
-    }
-
-    /// Gives a live session the deadline that a client states. One that has passed destroys it.
-    pub(super) fn expire_at(&mut self, key: &Key, record: &Record, expiry: Expiry) {
-        let times = self.times(expiry, Some(record));
-        if times.idle_deadline <= self.stamp {
-            self.end(key, false);
-        } else {
-            self.retime(key, record, times, if expiry == Expiry::Never { Event::Persist } else { Event::Expire });
-        }
     }
 }

@@ -49,6 +49,17 @@ impl ApplyContext<'_> {
         record
     }
 
+    /// Whether [`Self::with_login`] certainly leaves this login of a live session as it is, in a write that is no save.
+    pub(super) fn keeps_login(&self, login: &Login, has_user: bool) -> bool {
+        let (&Login { created_at, logged_in_at, named_at, origin, .. }, rules) = (login, self.rules.logins);
+        let is_complete = if has_user {
+            (created_at.is_some() || rules.lifetime_ms == 0) && (logged_in_at.is_some() || !rules.records_logins)
+        } else {
+            named_at.is_none() && (logged_in_at.is_none() || rules.protects_logouts)
+        };
+        is_complete && *login == Login { created_at, logged_in_at, named_at, origin, ..Login::default() }
+    }
+
     /// Has an anonymous session protect its id as `known`, the record that it replaces, did.
     pub(super) fn with_inherited_ban(&self, known: Option<&Record>, has_user: bool, login: Login) -> Login {
         let (rules, known) = (self.rules.logins, known.filter(|_| !has_user));

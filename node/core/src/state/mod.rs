@@ -11,6 +11,7 @@ mod bans;
 mod buckets;
 mod bulk;
 mod catch_up;
+mod changed_record;
 mod changes;
 mod cold_fields;
 mod conflict_log;
@@ -23,6 +24,7 @@ mod digests;
 mod dirty_records;
 mod edits;
 mod emptied_collections;
+mod extensions;
 mod hashes;
 mod home_listing;
 mod index;
@@ -71,6 +73,7 @@ mod user_erasure;
 mod write_rights;
 
 pub use bulk::{Cleared, Clears, ENDED_PER_APPLY_MAX};
+pub use changed_record::ChangedRecord;
 pub use changes::{Change, Changes};
 pub use cold_fields::{ColdSession, EVICTION_LOOKS_MAX};
 pub use conflict_log::{CONFLICT_MS, Conflict, JOURNAL, Side, journaled_namespace};
@@ -109,6 +112,7 @@ use crate::{
     tombstones::Collectable,
 };
 use apply_context::ApplyContext;
+use changed_record::ChangedRecords;
 use cold_fields::FieldCache;
 use deadlines::Entry;
 use deduplication::{AnswerStore, Recall, needs_record};
@@ -158,7 +162,7 @@ pub struct Effect {
     /// What happened.
     pub event: Event,
     /// The new record.
-    pub record: Arc<Record>,
+    pub record: ChangedRecord,
     /// Whether this region orders the session's writes, and therefore sends the change to its followers.
     pub told: bool,
     /// Whether the session is new under this key.
@@ -166,7 +170,7 @@ pub struct Effect {
     /// The session that was deleted under this key, if the change shows one.
     pub deleted: Option<crate::late_saves::Basis>,
     /// Which fields changed, if the session was large and still is, and most did not.
-    pub edited: Option<Arc<Edited>>,
+    pub edited: Option<Edited>,
 }
 
 /// A session that has ended. A tombstone says neither whose the session was nor when it was created, so whoever may be asked for
@@ -270,6 +274,7 @@ pub struct State {
     collected: Vec<Key>,
     ended: Vec<Ended>,
     unsaved: DirtyRecords,
+    changed: ChangedRecords,
     warmth: FieldCache,
     /// Whether this is a state of [`State::transient`], which has values as clients know them.
     is_transient: bool,
@@ -303,7 +308,9 @@ impl State {
         self.collect_tombstones(stamp);
         self.answers.sweep(self.edition < Edition::Format4 || self.plants.has(Bug::AnswersShareRoom));
         let Command { request, key, rules, touched, based_on, op } = command;
-        self.records.focus(&key);
+        if !op.is_extension() {
+            self.records.focus(&key);
+        }
         let recalled = self.answers.recall(request);
         if matches!(recalled, Recall::Known(_)) && self.answers.footprint(request).is_some() {
             // The result has travelled with the session. Only its primary knows which leases and regions a reply must wait for.

@@ -8,6 +8,7 @@ use super::{
     deduplication::{forget_contents, weight},
 };
 use crate::{Incarnation, Key, Op, Outcome, Record, RegionId, Request, Rules, Version};
+use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Beyond so many bytes in one message, receipts say only that their request was applied.
@@ -22,7 +23,7 @@ pub struct Footprint {
     /// The primary that applied it.
     pub region: RegionId,
     /// The keys that it changed, or else those that it read, as it left them.
-    pub keys: Vec<(Key, Rank)>,
+    pub keys: SmallVec<(Key, Rank), 1>,
 }
 
 /// An entry of the deduplication table on its way to another region.
@@ -119,7 +120,7 @@ impl State {
             Some(Effect {
                 key: key.clone(),
                 event: Event::Touched,
-                record,
+                record: record.into(),
                 told: true,
                 created: false,
                 deleted: None,
@@ -130,14 +131,9 @@ impl State {
 }
 
 /// The last rank of each key of which more than the idle deadline has changed.
-pub(super) fn changed_by(effects: &[Effect]) -> Vec<(Key, Rank)> {
-    if let [only] = effects
-        && only.event != Event::Touched
-    {
-        return vec![(only.key.clone(), only.record.rank())];
-    }
+pub(super) fn changed_by(effects: &[Effect]) -> SmallVec<(Key, Rank), 1> {
     let changes = effects.iter().rev().filter(|effect| effect.event != Event::Touched);
-    let mut changed = Vec::from_iter(changes.map(|effect| (effect.key.clone(), effect.record.rank())));
+    let mut changed = SmallVec::from_iter(changes.map(|effect| (effect.key.clone(), effect.record.header().rank())));
     changed.sort_by(|(one, _), (other, _)| one.cmp(other));
     changed.dedup_by(|(one, _), (other, _)| one == other);
     changed

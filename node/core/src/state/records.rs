@@ -10,11 +10,11 @@ mod sums;
 #[cfg(test)]
 mod tests;
 
-pub(super) use packing::{PackedRecord, prefetch};
+pub(super) use packing::{PackedOwner, PackedRecord, prefetch};
 
 use super::last_use::LastUse;
 use crate::{
-    Token,
+    Token, digest,
     ids::{Key, NamespaceId, RegionId, Slot, Stamp, position},
     key_leases::version_of,
     residency::Residency,
@@ -97,6 +97,28 @@ impl Records {
         }
     }
 
+    /// See [`PackedRecord::header`].
+    pub fn header(&self, key: &Key) -> Option<(Record, Option<PackedOwner<'_>>)> {
+        #[cfg(test)]
+        if tests::HIDES_HEADERS.get() {
+            return None;
+        }
+        self.packed(key).map(PackedRecord::header)
+    }
+
+    /// [`Self::insert`] for a packed record whose header changes from `before` to `after`.
+    pub fn replace_header(&mut self, key: &Key, before: &Record, after: &Record) -> Option<&PackedRecord> {
+        let (packed, last_use) = self.packed.get_mut(key.position()).filter(|(it, _)| it.name() == key.name())?;
+        packed.replace_header(after);
+        if let Some(deadline) = std::mem::replace(last_use, LastUse::now()).kept_touch(before, after) {
+            last_use.touch(after, deadline);
+        }
+        self.focused.take_if(|(position, _)| *position == key.position());
+        let sums = self.sums.get_mut().unwrap_or_else(PoisonError::into_inner);
+        sums.replace(key, Some(before), Some(after), |header| packed.share(key, header));
+        Some(packed)
+    }
+
     /// See [`State::times_of`](super::State::times_of).
     pub fn times(&self, key: &Key) -> Option<(Record, &LastUse)> {
         match self.find_packed(key) {
@@ -154,15 +176,10 @@ impl Records {
         merge(packed, self.shared.range(Key::lowest(from)..).map(|(key, (_, last_use))| (key.position(), last_use)))
     }
 
-    /// Stores a record that has just been used, and returns the one before it. A touch stays as long as the version does.
+    /// Stores a record that has just been used, and returns the one before it.
     pub fn insert(&mut self, key: &Key, record: Arc<Record>) -> Option<Arc<Record>> {
-        let last_use = LastUse::default();
-        last_use.set();
-        let (before, earlier_use) = self.insert_with_use(key, &record, last_use)?;
-        if let Some(deadline) = earlier_use.touched(&before)
-            && (before.incarnation, before.version, Life::Live)
-                == (record.incarnation, record.version, record.life.get())
-        {
+        let (before, earlier_use) = self.insert_with_use(key, &record, LastUse::now())?;
+        if let Some(deadline) = earlier_use.kept_touch(&before, &record) {
             self.last_use(key)?.touch(&record, deadline);
         }
         Some(before)
@@ -175,7 +192,8 @@ impl Records {
         last_use: LastUse,
     ) -> Option<(Arc<Record>, LastUse)> {
         let before = self.store(key, record, last_use);
-        self.sums_mut().replace(key, before.as_ref().map(|(before, _)| &**before), Some(record));
+        let replaced = before.as_ref().map(|(before, _)| &**before);
+        self.sums_mut().replace(key, replaced, Some(record), |record| digest::share(key, record));
         before
     }
 
@@ -209,7 +227,7 @@ impl Records {
             Some(_) => self.packed.remove(key.position()).map(|(packed, _)| packed.unpack()),
             None => self.shared.remove(key).map(|(record, _)| record),
         };
-        self.sums_mut().replace(key, removed.as_deref(), None);
+        self.sums_mut().replace(key, removed.as_deref(), None, |record| digest::share(key, record));
         removed
     }
 

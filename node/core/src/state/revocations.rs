@@ -27,7 +27,7 @@ use crate::{
     command::{Outcome, Refusal, Rules},
     digest,
     ids::{Key, NEVER, NamespaceId, RegionId, Stamp},
-    logins::{EndCause, Origin, user_of},
+    logins::{EndCause, Login, Origin, user_of},
     query::{RevocationPage, RevocationsOf},
     residency::is_pseudonym,
     session::{Life, Owner, Record, Version},
@@ -453,7 +453,15 @@ impl State {
         self.revoked_by(key, record).is_some()
     }
 
-    /// If so, which kind.
+    /// Whether that is possible for a session with this user and login.
+    pub(super) fn may_be_revoked(&self, key: &Key, user: &[u8], login: &Login) -> bool {
+        let is_known = |name: &[u8]| self.revocation(key.namespace(), name).is_some();
+        self.plants.has(Bug::RevokesByWallClock)
+            || !user.is_empty() && is_known(user)
+            || login.origin.is_some_and(|origin| is_known(&origin.name()))
+    }
+
+    /// Which kind of revocation has ended a session.
     pub fn revoked_by(&self, key: &Key, record: &Record) -> Option<EndCause> {
         let owner = record.owner.as_deref()?;
         if self.plants.has(Bug::RevokesByWallClock) {

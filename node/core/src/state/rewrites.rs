@@ -32,7 +32,7 @@ impl ApplyContext<'_> {
         self.effects.pop();
         // Watchers still hear of each step, but no tombstone must reach them or another region: it would end the session.
         for effect in self.effects[first..].iter_mut().filter(|effect| effect.key == *key) {
-            (effect.record, effect.edited, effect.deleted) = (saved.clone(), None, None);
+            (effect.record, effect.edited, effect.deleted) = (saved.clone().into(), None, None);
         }
     }
 }

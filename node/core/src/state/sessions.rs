@@ -45,22 +45,8 @@ impl ApplyContext<'_> {
             Op::Patch { set, remove, if_version, expiry, owner } => {
                 self.update(key, if_version, expiry, owner, "hset", |old| patched(old, &set, &remove))
             }
-            Op::Touch => {
-                let record = self.live(key).ok_or(Refusal::Gone)?;
-                let times = match self.state.plants.has(Bug::TouchPastAbsolute) {
-                    false => Times::touched(self.stamp, &self.rules, &record),
-                    true => Times::rolled(self.stamp, &self.rules, Expiry::Keep, &record),
-                };
-                Ok(written(&self.touch(key, &record, times)))
-            }
-            Op::LateTouch { timeout_ms, age_ms } => {
-                let record = self.live(key).ok_or(Refusal::Gone)?;
-                if record.idle_timeout_ms != timeout_ms {
-                    return Ok(written(&record));
-                }
-                let times = Times::touched(self.stamp.saturating_sub(age_ms), &self.rules, &record);
-                Ok(written(&self.touch(key, &record, times)))
-            }
+            Op::Touch => self.touch(key),
+            Op::LateTouch { timeout_ms, age_ms } => self.touch_late(key, timeout_ms, age_ms),
             Op::Rename { to, replace } => self.rename(key, &to, replace),
             Op::Login { to, set, remove, if_version, expiry, owner } => {
                 // What could refuse the new id is asked first, since an update cannot be taken back.

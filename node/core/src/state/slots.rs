@@ -161,9 +161,7 @@ impl State {
         if op.concerns_no_session() {
             return None;
         }
-        let mut keys = vec![key];
-        op.push_keys(&mut keys);
-        let slot = keys.into_iter().map(Key::slot).find(|slot| !self.serves(*slot))?;
+        let slot = op.keys_with(key).map(Key::slot).find(|slot| !self.serves(*slot))?;
         Some(Refusal::SlotMoved { to: self.served_by(slot) })
     }
 

@@ -40,9 +40,7 @@ impl State {
         if op.concerns_no_session() || self.is_alone() {
             return None;
         }
-        let mut keys = vec![key];
-        op.push_keys(&mut keys);
-        keys.into_iter().find_map(|key| self.not_ordered(key))
+        op.keys_with(key).find_map(|key| self.not_ordered(key))
     }
 
     /// Whether no other region can order the writes of any session.

@@ -67,7 +67,15 @@ impl ApplyContext<'_> {
         let Some(ended) = ended.filter(|_| self.state.edition >= Edition::Format12) else { return };
         let record = Arc::new(Record { home, version: ended.version.moved(), ..(*ended).clone() });
         let (key, event) = (key.clone(), Event::Touched);
-        self.effects.push(Effect { key, event, record, told: true, created: false, deleted: None, edited: None });
+        self.effects.push(Effect {
+            key,
+            event,
+            record: record.into(),
+            told: true,
+            created: false,
+            deleted: None,
+            edited: None,
+        });
     }
 
     pub(super) fn move_tombstone(&mut self, key: &Key, to: RegionId) -> Result<Outcome, Refusal> {

@@ -63,7 +63,7 @@ impl Shard {
         let outcome = state.apply(now, Command { request, ..Command::internal(KEY.clone(), op) }, &mut effects);
         effects.retain(|effect| effect.told);
         if !effects.is_empty() {
-            let records = owned(effects.into_iter().map(|effect| (effect.key, effect.record)));
+            let records = owned(effects.into_iter().map(|effect| (effect.key, effect.record.to_arc())));
             feed.push(FeedEntry { cursor: cursor(self.feed_end().index + 1), stamp: now, records });
         }
         (intern(Self { state: copy(&state, 0), feed }), outcome)

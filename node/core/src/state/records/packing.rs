@@ -5,14 +5,19 @@
 use super::Summary;
 use crate::{
     Token,
+    digest::Share,
     fields::FlatFields,
     ids::{Key, RegionId},
+    logins::Login,
     session::{Body, Fields, Incarnation, Kind, Life, Owner, Record, Version},
 };
 use std::{fmt, ops::Deref, sync::Arc};
 
 /// Above this size the saving is small, and the copy for each look is not.
 const PACKED_BYTES_MAX: usize = 768;
+
+/// Enough for the numbers between the name and the owner.
+const HEADER_BYTES_MAX: usize = 128;
 
 /// The low bits of the flags are a position in this list.
 const KINDS: [Kind; 5] = [Kind::String, Kind::Hash, Kind::Set, Kind::SortedSet, Kind::List];
@@ -31,18 +36,61 @@ pub(in crate::state) struct PackedRecord<Bytes = Box<[u8]>>(pub Bytes);
 impl PackedRecord {
     /// `None` if the record is too large, or frozen for a move.
     pub fn new(key: &Key, record: &Record) -> Option<Self> {
-        Packer::new().record(key, record).map(|bytes| Self(bytes.into()))
+        Packer::<PACKED_BYTES_MAX>::new().record(key, record).map(|bytes| Self(bytes.into()))
     }
 
     /// Becomes `record`, in the same memory if that has its size, as most new versions do. Returns false, and stays as it is, if
     /// `record` cannot be packed.
     pub fn replace(&mut self, key: &Key, record: &Record) -> bool {
-        match Packer::new().record(key, record) {
+        match Packer::<PACKED_BYTES_MAX>::new().record(key, record) {
             Some(bytes) if bytes.len() == self.0.len() => self.0.copy_from_slice(bytes),
             Some(bytes) => self.0 = bytes.into(),
             None => return false,
         }
         true
+    }
+
+    /// Takes the version and the times of a live record from `header`. The memory stays unless a number needs more or fewer bytes.
+    pub fn replace_header(&mut self, header: &Record) {
+        let (mut rest, mut packer) = (Unpacker(&self.0), Packer::<HEADER_BYTES_MAX>::new());
+        let mut after_name = Unpacker(&self.0);
+        after_name.sized();
+        let start = self.0.len() - after_name.0.len();
+        let (flags, _times) = rest.times();
+        let end = self.0.len() - rest.0.len();
+        packer.header(flags, header).expect("eleven numbers fit");
+        match &packer.buffer[..packer.length] {
+            numbers if numbers.len() == end - start => self.0[start..end].copy_from_slice(numbers),
+            numbers => self.0 = [&self.0[..start], numbers, &self.0[end..]].concat().into(),
+        }
+    }
+}
+
+/// The owner of a packed record, where it is stored.
+pub(in crate::state) struct PackedOwner<'a> {
+    pub user: &'a [u8],
+    revocation_epoch: u64,
+    /// Names and values in turn.
+    labels: &'a [u8],
+}
+
+impl<'a> PackedOwner<'a> {
+    /// `None` if one of its labels is invalid.
+    pub fn login(&self) -> Option<Login> {
+        let mut login = Login::default();
+        self.labels().all(|(name, value)| login.read_label(name, value) || !Login::is_label(name)).then_some(login)
+    }
+
+    fn labels(&self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
+        let mut rest = Unpacker(self.labels);
+        std::iter::from_fn(move || (!rest.0.is_empty()).then(|| (rest.sized(), rest.sized())))
+    }
+
+    fn to_owner(&self) -> Box<Owner> {
+        let mut owner =
+            Box::new(Owner { user: self.user.into(), revocation_epoch: self.revocation_epoch, ..Owner::default() });
+        self.labels().for_each(|(name, value)| owner.add_stored_label(name, value));
+        owner
     }
 }
 
@@ -77,19 +125,41 @@ impl<Bytes: Deref<Target = [u8]>> PackedRecord<Bytes> {
     pub fn to_record(&self) -> Record {
         #[cfg(test)]
         super::tests::UNPACKED.set(super::tests::UNPACKED.get() + 1);
-        let mut rest = Unpacker(&self.0);
-        let (flags, times) = rest.times();
-        let has = |flag: u8| flags & flag != 0;
-        // In the order in which they were packed.
-        Record {
-            owner: has(OWNED).then(|| rest.owner()),
-            body: match (has(COLD), has(PAIRS)) {
-                (true, _) => Body::Cold { bytes: rest.number(), field_count: rest.number() },
-                (false, true) => Body::Hot(FlatFields::Pairs(rest.0).to_fields()),
-                (false, false) => Body::Hot(FlatFields::Value(rest.0).to_fields()),
-            },
-            ..times
+        let (times, owner, fields) = self.parts();
+        let owner = owner.map(|owner| owner.to_owner());
+        match fields {
+            Some(fields) => Record { owner, body: Body::Hot(fields.to_fields()), ..times },
+            None => Record { owner, ..times },
         }
+    }
+
+    /// The [head](Record::head) of the record, with its owner apart. This takes no allocation for a live one.
+    pub fn header(&self) -> (Record, Option<PackedOwner<'_>>) {
+        let (mut header, owner, fields) = self.parts();
+        if let Some((bytes, field_count)) = fields.map(|fields| fields.size()) {
+            header.body = Body::Cold { bytes, field_count };
+        }
+        (header, owner)
+    }
+
+    /// The [`digest::share`](crate::digest::share) of this record with another header.
+    pub fn share(&self, key: &Key, header: &Record) -> u64 {
+        let (_, owner, _) = self.parts();
+        let mut share = Share::new(key, header, owner.as_ref().map(|owner| (owner.user, owner.revocation_epoch)));
+        owner.iter().flat_map(PackedOwner::labels).for_each(|(name, value)| share.add_label(name, value));
+        share.0
+    }
+
+    /// The first has the size of the fields if they are on disk only.
+    fn parts(&self) -> (Record, Option<PackedOwner<'_>>, Option<FlatFields<'_>>) {
+        let mut rest = Unpacker(&self.0);
+        let (flags, mut times) = rest.times();
+        let owner = (flags & OWNED != 0).then(|| rest.owner());
+        if flags & COLD != 0 {
+            times.body = Body::Cold { bytes: rest.number(), field_count: rest.number() };
+            return (times, owner, None);
+        }
+        (times, owner, Some(if flags & PAIRS != 0 { FlatFields::Pairs(rest.0) } else { FlatFields::Value(rest.0) }))
     }
 
     /// The record without its owner and fields, which takes no allocation.
@@ -112,31 +182,18 @@ impl fmt::Debug for PackedRecord {
 }
 
 /// Its methods return `None` when the buffer is full.
-struct Packer {
-    buffer: [u8; PACKED_BYTES_MAX],
+struct Packer<const BYTES: usize> {
+    buffer: [u8; BYTES],
     length: usize,
 }
 
-impl Packer {
+impl<const BYTES: usize> Packer<BYTES> {
     fn new() -> Self {
-        Self { buffer: [0; PACKED_BYTES_MAX], length: 0 }
+        Self { buffer: [0; BYTES], length: 0 }
     }
 
     fn record(&mut self, key: &Key, record: &Record) -> Option<&[u8]> {
-        let Record {
-            incarnation,
-            version,
-            home,
-            kind,
-            ref life,
-            written,
-            idle_timeout_ms,
-            idle_deadline,
-            absolute_deadline: _,
-            ban: _,
-            ref owner,
-            ref body,
-        } = *record;
+        let Record { kind, ref life, written, ref owner, ref body, .. } = *record;
         let (mut flags, contents) = match record.fields().map(Fields::flat) {
             None => (COLD, &[][..]),
             Some(flat) => match flat? {
@@ -150,13 +207,7 @@ impl Packer {
         flags |= KINDS.iter().position(|known| *known == kind)? as u8;
         flags |= if *life == Life::Live { 0 } else { DEAD } | if owner.is_some() { OWNED } else { 0 };
         self.sized(key.name())?;
-        self.numbers([flags.into(), written, written.wrapping_sub(incarnation.stamp), incarnation.region.0.into()])?;
-        self.numbers([version.epoch.into(), version.home_epoch.into(), version.sequence, home.0.into()])?;
-        self.numbers([
-            idle_timeout_ms,
-            idle_deadline.wrapping_sub(written),
-            record.stored_deadline().wrapping_sub(written),
-        ])?;
+        self.header(flags, record)?;
         if let Life::Dead { at, collect_at, expired } = life.get() {
             self.numbers([written.wrapping_sub(at), collect_at.wrapping_sub(written), expired.into()])?;
         }
@@ -171,6 +222,30 @@ impl Packer {
         }
         self.bytes(contents)?;
         Some(&self.buffer[..self.length])
+    }
+
+    fn header(&mut self, flags: u8, record: &Record) -> Option<()> {
+        let Record {
+            incarnation,
+            version,
+            home,
+            written,
+            idle_timeout_ms,
+            idle_deadline,
+            absolute_deadline: _,
+            ban: _,
+            kind: _,
+            life: _,
+            owner: _,
+            body: _,
+        } = *record;
+        self.numbers([flags.into(), written, written.wrapping_sub(incarnation.stamp), incarnation.region.0.into()])?;
+        self.numbers([version.epoch.into(), version.home_epoch.into(), version.sequence, home.0.into()])?;
+        self.numbers([
+            idle_timeout_ms,
+            idle_deadline.wrapping_sub(written),
+            record.stored_deadline().wrapping_sub(written),
+        ])
     }
 
     fn bytes(&mut self, bytes: &[u8]) -> Option<()> {
@@ -266,11 +341,11 @@ impl<'a> Unpacker<'a> {
         Life::Dead { at, collect_at, expired: self.number() != 0 }
     }
 
-    fn owner(&mut self) -> Box<Owner> {
-        let mut owner =
-            Box::new(Owner { user: self.sized().into(), revocation_epoch: self.number(), ..Owner::default() });
-        (0..self.number()).for_each(|_| owner.add_stored_label(self.sized(), self.sized()));
-        owner
+    fn owner(&mut self) -> PackedOwner<'a> {
+        let (user, revocation_epoch, count) = (self.sized(), self.number(), self.number());
+        let labels = self.0;
+        (0..2 * count).for_each(|_| _ = self.sized());
+        PackedOwner { user, revocation_epoch, labels: &labels[..labels.len() - self.0.len()] }
     }
 }
 

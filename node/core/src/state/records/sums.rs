@@ -53,16 +53,24 @@ impl Sums {
         sums.take_if(|_| *uses == slot.number() % USES_MAX);
         sums.get_or_insert_with(|| {
             let mut sums = Vec::new();
-            walk().for_each(|(key, record)| add(&mut sums, Sum::of(residency, &key, &record)));
+            for (key, record) in walk() {
+                add(&mut sums, Sum::of(residency, &key, &record, |record| digest::share(&key, record)));
+            }
             sums
         })
     }
 
-    /// Notes that the record under `key` has changed.
-    pub fn replace(&mut self, key: &Key, before: Option<&Record>, after: Option<&Record>) {
+    /// Notes that the record under `key` has changed. `share` gives the [`digest::share`] of either.
+    pub fn replace(
+        &mut self,
+        key: &Key,
+        before: Option<&Record>,
+        after: Option<&Record>,
+        share: impl Fn(&Record) -> u64,
+    ) {
         let Some(slot) = self.slots.get_mut(usize::from(key.slot().number())) else { return };
         let Some(sums) = &mut slot.sums else { return };
-        let [before, after] = [before, after].map(|record| Some(Sum::of(&self.residency, key, record?)));
+        let [before, after] = [before, after].map(|record| Some(Sum::of(&self.residency, key, record?, &share)));
         after.into_iter().for_each(|after| add(sums, after));
         let Some(before) = before else { return };
         let keeps_sequence = after.is_some_and(|after| after.is_with(&before) && after.sequence == before.sequence);
@@ -77,8 +85,8 @@ impl Sums {
 }
 
 impl Sum {
-    fn of(residency: &Residency, key: &Key, record: &Record) -> Self {
-        let live = if record.life == Life::Live { digest::share(key, record) } else { 0 };
+    fn of(residency: &Residency, key: &Key, record: &Record, share: impl Fn(&Record) -> u64) -> Self {
+        let live = if record.life == Life::Live { share(record) } else { 0 };
         Self { home: record.home, reach: residency.reach(key, record), sequence: record.version.sequence, live }
     }
 

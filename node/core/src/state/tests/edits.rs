@@ -36,7 +36,7 @@ fn write(source: &mut State, op: Op) -> Effect {
 /// The first piece after a copy, with one edit for all these writes.
 fn edit(effects: &[Effect]) -> Piece {
     let Effect { key, record, .. } = effects.last().expect("a write");
-    let names = effects.iter().flat_map(|effect| &effect.edited.as_ref().expect("an edit").names);
+    let names = effects.iter().flat_map(|effect| &*effect.edited.as_ref().expect("an edit").names);
     let edits = [(key.clone(), Edit::of(record.fields().expect("fields"), names.map(|name| &**name)))].into();
     let records = vec![(key.clone(), record.head())];
     Piece::Changes { after: cursor(0), next: cursor(1), records, edits, turned: SlotSet::default() }

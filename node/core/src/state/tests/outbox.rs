@@ -5,7 +5,7 @@ use super::{
     *,
 };
 use crate::{
-    Owner,
+    Owner, Version,
     change_feed::FeedBounds,
     query::RevocationsOf,
     reconciliation::Orphaned,
@@ -145,7 +145,8 @@ fn the_conflict_about_a_session_that_had_left_is_replicated() {
     commit_moves(&mut na, T + 6);
     run(&mut na, T + 6, "any", promise(NA, 7));
     let mut later = effects[0].clone();
-    Arc::make_mut(&mut later.record).version.epoch = 7;
+    later.record =
+        Arc::new(Record { version: Version { epoch: 7, ..later.record.version }, ..(*later.record).clone() }).into();
     tell_unreconciled(&mut na, T + 4, changes(0, &[later]));
     let sent = does(&mut na, T + 8, "any", Op::Assume { home: NA, epoch: 7 });
     assert_eq!(Vec::from_iter(sent.iter().map(|effect| (effect.key.namespace(), effect.record.home))), [(JOURNAL, NA)]);

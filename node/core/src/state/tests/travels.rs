@@ -320,7 +320,7 @@ fn confirmations_of_a_move_count_for_one_epoch() {
     // A successor arrives at the same record as the primary that froze the session.
     let [first, successor] = [frozen().0, state].map(|mut state| commit_moves(&mut state, T + 5).remove(0).record);
     assert_eq!((first.home, first.version.home_epoch, first.is_frozen()), (RegionId(1), 1, false));
-    assert_eq!(first, successor);
+    assert_eq!(*first, *successor);
 }
 
 #[test]
