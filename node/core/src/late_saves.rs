@@ -108,6 +108,8 @@ impl Command {
 pub enum Known {
     /// This session, or any after the last one that has ended. It may have been deleted since.
     Session(Basis),
+    /// That there was this session once. Its replica had just started, and may have missed deletes from long before.
+    Outdated(Basis),
     /// That it is no session, or that a delete has just ended it.
     NoSession,
     /// Nothing, or it no longer remembers.
@@ -119,6 +121,7 @@ impl Known {
     pub fn session(self, key: &Key, arrived: Stamp) -> Option<Basis> {
         match self {
             Self::Session(session) => Some(session),
+            Self::Outdated(session) => Some(Basis { incarnation: session.incarnation.max(arrived), ..session }),
             Self::NoSession => None,
             Self::Nothing => Some(Basis::since(key, arrived + 1)),
         }

@@ -101,7 +101,7 @@ fn play(rule: Rule, events: &[Event], capacity: usize, tick_ms: u64) -> Option<&
                 let (arrived, stamp, ..) = arrival?;
                 let arrived = if rule == Rule::Forgetful { order } else { arrived };
                 based_on.extend(match deletes.known_at(arrived, &session, replica.record(&session).as_deref()) {
-                    Known::Session(basis) => Some(basis),
+                    Known::Session(basis) | Known::Outdated(basis) => Some(basis),
                     Known::NoSession => {
                         is_ahead_of_replica = true;
                         None

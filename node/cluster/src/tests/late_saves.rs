@@ -13,7 +13,9 @@ use crate::{
 };
 use futures::future::{BoxFuture, ready};
 use parking_lot::Mutex;
-use sojourn_core::{Life, Refusal, Stamp, State, key_leases::Intent, policy::Consistency, region::RegionCommand};
+use sojourn_core::{
+    Life, Refusal, Stamp, State, key_leases::Intent, late_saves::Known, policy::Consistency, region::RegionCommand,
+};
 
 /// The sessions of a region whose stream has not arrived, and its time.
 struct Primary(Mutex<State>, Stamp);
@@ -117,6 +119,46 @@ async fn a_save_that_is_held_on_its_way_to_the_leader_means_the_session_of_the_t
         };
         let (saved, ()) = futures::join!(connect(follower.0).write(vec![set(number, 2)]), heal);
         assert_eq!(saved, [Ok(if is_deleted_first { Outcome::Done } else { Outcome::Refused(Refusal::Destroyed) })]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_has_restarted_refuses_no_save_for_a_logout_before_its_start() {
+    for logs_out_meanwhile in [false, true] {
+        let mut world = World::founded(78, 3).await;
+        let log_in_again = async |node: &RegionNode, value| {
+            let pipeline = node.pipeline();
+            assert_eq!(pipeline.write_one(Command { op: Op::Destroy, ..set(7, 0) }).await, Ok(Outcome::Count(1)));
+            assert_eq!(pipeline.write_one(set(7, value)).await, Ok(Outcome::Done));
+        };
+        assert_eq!(world.node(1).pipeline().write_one(set(7, 1)).await, Ok(Outcome::Done));
+        let shard = world.node(1).host.region().slots.shard(key(7).slot());
+        let leader = world.node(1).store.route.leader(shard).expect("elected");
+        let follower = NodeId(leader.0 % 3 + 1);
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        world.crash(follower.0).await;
+        log_in_again(world.node(leader.0), 2).await;
+        tokio::time::sleep(Duration::from_secs(5)).await;
+
+        world.network.hush(follower, leader, true);
+        world.restart(follower.0).await;
+        let caller = Caller::default();
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        caller.note_waiting(Delay::Queue);
+        let pipeline = world.node(follower.0).pipeline().for_caller(caller).expect("a pipeline");
+        let heal = async {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            if logs_out_meanwhile {
+                log_in_again(world.node(leader.0), 3).await;
+            }
+            world.network.hush(follower, leader, false);
+        };
+        let (saved, ()) = futures::join!(pipeline.write_one(set(7, 4)), heal);
+        assert_eq!(saved, Ok(if logs_out_meanwhile { Outcome::Refused(Refusal::Destroyed) } else { Outcome::Done }));
+
+        let sessions = world.node(follower.0).host.sessions(shard).expect("a replica");
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert!(matches!(sessions.known_at(tokio::time::Instant::now(), &key(7)), Known::Session(_)));
     }
 }
 

@@ -471,6 +471,10 @@ impl<M: Machine> Group for RunningGroup<M> {
         &self.append_gate
     }
 
+    fn note_committed(&self, index: u64) {
+        self.machine().note_committed(index);
+    }
+
     fn add_to_trace(&self, told: &[u8]) {
         self.add_to_trace(told);
     }

@@ -64,6 +64,8 @@ pub trait Group: Send + Sync + 'static {
     fn unstage(&self);
     /// Shared by the appends that openraft has not answered yet, and held alone while a snapshot is installed.
     fn append_gate(&self) -> &Arc<RwLock<()>>;
+    /// See [`Machine::note_committed`](super::Machine::note_committed).
+    fn note_committed(&self, index: u64);
     /// The leader says which trace an entry belongs to.
     fn add_to_trace(&self, told: &[u8]);
     /// The process of a node has ended.
@@ -142,6 +144,9 @@ impl RaftServer {
             return reply.refuse("not enough disk space for the log");
         }
         group.vote_history().note(request.vote.leader_id());
+        if let Some(committed) = request.leader_commit {
+            group.note_committed(committed.index);
+        }
         let mut appends = self.appends.lock();
         let queue = appends.entry((from, id)).or_insert_with(|| {
             let (sender, receiver) = mpsc::unbounded_channel();

@@ -53,6 +53,9 @@ pub trait Machine: Send + Sync + 'static {
     /// Skips the entry at `index`, which is one of Raft's own.
     fn pass(&self, _index: u64) {}
 
+    /// A leader has said that the entries up to `index` are committed, or is about to commit them.
+    fn note_committed(&self, _index: u64) {}
+
     /// Roughly how many bytes of changes the engine does not have yet.
     fn unsaved_bytes(&self) -> u64;
 

@@ -3,6 +3,7 @@
 //! Writes that arrive at about the same time share a log entry. Reads that arrive at about the same time share one
 //! confirmation by a quorum.
 
+mod backlog;
 mod block_rows;
 mod change_feed;
 mod change_notice;

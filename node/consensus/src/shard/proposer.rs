@@ -166,7 +166,11 @@ impl Proposer {
     pub fn lead(&self) -> Result<Stamp, WriteError> {
         let term = self.group.leading_term().ok_or(WriteError::NotLeader)?;
         let now = self.clock.now_ms(&self.group, Some(term));
-        self.group.machine().touches.lead(term, now);
+        let sessions = self.group.machine();
+        sessions.touches.lead(term, now);
+        if !sessions.backlog.is_applied() {
+            crate::raft::Machine::note_committed(&**sessions, self.group.figures().last.unwrap_or(0));
+        }
         Ok(now)
     }
 

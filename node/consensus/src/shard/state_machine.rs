@@ -2,6 +2,7 @@
 
 use super::{
     Notice,
+    backlog::Backlog,
     cold_fields::ColdFields,
     endings::{Ending, Endings},
     engine_rows::{LoadingSessions, UnsavedSessions},
@@ -75,6 +76,7 @@ pub struct Sessions {
     endings: Endings,
     /// Changed under the lock of `state`, so that the two agree.
     deletes: Mutex<RecentDeletes<Instant>>,
+    pub(super) backlog: Backlog,
     pub(super) proposed: ProposedEntries,
     /// Whether the shard has logged that it answers only with a valid lease. Cached here because every request checks
     /// it.
@@ -113,6 +115,7 @@ impl Sessions {
             turnover: TurnoverCounts::default(),
             endings: Endings::default(),
             deletes: Mutex::new(RecentDeletes::new(DELETES_KEPT)),
+            backlog: Backlog::default(),
             proposed: ProposedEntries::default(),
             leased: AtomicBool::new(false),
             written: AtomicU8::new(FORMAT_VERSION),
@@ -203,7 +206,14 @@ impl Sessions {
     /// What this node knew of `key` when a request `arrived`.
     pub fn known_at(&self, arrived: Instant, key: &Key) -> Known {
         let state = self.state.read();
-        self.deletes.lock().known_at(arrived, key, state.record(key).as_deref())
+        let record = state.record(key);
+        // A client may have read another region's session from a replica as old as this one.
+        let is_outdated =
+            !self.backlog.was_applied_by(arrived) && record.as_ref().is_some_and(|it| state.orders(key, it));
+        match self.deletes.lock().known_at(arrived, key, record.as_deref()) {
+            Known::Session(session) if is_outdated => Known::Outdated(session),
+            known => known,
+        }
     }
 
     /// Notes that a reply has shown a session to be deleted. It may have overtaken this replica.
@@ -252,6 +262,7 @@ impl Sessions {
         }
         effects.retain(|effect| effect.told);
         self.feed.lock().push(index, stamp, effects);
+        self.backlog.note_applied(index);
         self.fed.notify_waiters();
     }
 }
@@ -363,6 +374,13 @@ impl Machine for Sessions {
     fn pass(&self, index: u64) {
         self.fragments.lock().discard();
         self.feed.lock().push(index, 0, Vec::new());
+    }
+
+    fn note_committed(&self, index: u64) {
+        if !self.backlog.is_applied() {
+            self.backlog.note_committed(index);
+            self.backlog.note_applied(self.feed_end().index);
+        }
     }
 
     fn unsaved_bytes(&self) -> u64 {
