@@ -37,7 +37,8 @@ run_hooks() {
         read -r pod job < <(kubectl get pods --selector app.kubernetes.io/name=sojourn-hook --field-selector status.phase=Pending \
             --output 'jsonpath={range .items[*]}{.metadata.name} {.metadata.labels.job-name}{"\n"}{end}') || continue
         kubectl get jobs,configmaps --output yaml >jobs.yaml
-        pods jobs jobs.yaml "$work"
+        # A Job of an uninstalled release has lost its ConfigMap. Its pod stays pending, as with a kubelet.
+        pods jobs jobs.yaml "$work" || continue
         ln -sfn "$job" sojourn-hook-0
         mapfile -t arguments <"$job/arguments"
         phase=Succeeded

@@ -285,7 +285,8 @@ fn a_log_is_full(ward: &Ward) {
     // Otherwise it would hand its shards over.
     let drain_others = |flags: &[&str]| {
         for node in ["na-1", "na-2"] {
-            ward.world.done(&[&["cluster", "drain", node], flags].concat());
+            // At na-1, because a node with a full disk cannot audit the change.
+            ward.world.done_at(12, &[&["cluster", "drain", node], flags].concat());
         }
     };
     drain_others(&[]);

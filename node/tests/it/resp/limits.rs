@@ -181,7 +181,7 @@ async fn volumes(client: &mut Client) {
         expect(client, "EXEC", &[], &format!("*{}\r\n+OK", keys.len())).await;
     }
     let script = "for _, key in ipairs(KEYS) do redis.call('STRLEN', key) end return #KEYS";
-    for (count, reply) in [(64, ":64\r"), (65, "-ERR the keys to read exceed 64 MiB")] {
+    for (count, reply) in [(64, ":64\r"), (65, "-READFAILED the keys to read exceed 64 MiB")] {
         expect(client, "EVAL", &[&[script.to_owned(), count.to_string()][..], &keys[..count]].concat(), reply).await;
     }
     queue(client, "GET", &keys[..64], &[]).await;
