@@ -1,7 +1,7 @@
 //! The core stays pure: std and a few small crates without IO.
 
 /// All that the core may depend on directly.
-const ALLOWED: &[&str] = &["crc", "hmac", "sha2", "thiserror"];
+const ALLOWED: &[&str] = &["bytes", "crc", "hmac", "sha2", "smallvec", "thiserror"];
 
 #[test]
 fn the_core_depends_on_nothing_but_what_is_allowed() {
