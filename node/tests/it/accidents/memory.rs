@@ -111,7 +111,8 @@ fn large_sessions_go_to_disk_and_logins_resume_soon_after_a_prune() {
     };
     assert_eq!((0..750).find(|batch| !is_stored(*batch, 20, 20_000)), None, "a batch of large sessions was refused");
     assert!((750..3_000).any(|batch| !is_stored(batch, 500, 150)));
-    world.done(&["session", "prune", "--begun-within", "1h", "--yes"]);
+    // A fifth of them. The tombstones of all can take the node above 90%, where it stays full until they are collected.
+    world.done(&["session", "prune", "--begun-within", "1h", "--pattern", "sess:*:1*", "--yes"]);
     wait_until("logins resume", Duration::from_secs(10), || world.redis_at(na(0), "SET sess:new 1") == "+OK")
         .expect("in time");
     assert!(peak_bytes(&world) < 256 << 20, "{} bytes", peak_bytes(&world));
