@@ -20,6 +20,7 @@ mod reuse;
 mod revocations;
 mod rights;
 mod slots;
+mod split_transactions;
 mod stale_expiries;
 mod streams;
 mod tombs;
