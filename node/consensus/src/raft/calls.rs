@@ -9,8 +9,8 @@ use super::{
 };
 use futures::future::BoxFuture;
 use openraft::{
-    ChangeMembers, Config, EmptyNode, Raft, ReadPolicy,
-    errors::{ClientWriteError, Fatal, InitializeError, LinearizableReadError, RaftError},
+    ChangeMembers, Config, EmptyNode, Raft,
+    errors::{ClientWriteError, Fatal, InitializeError, RaftError},
     raft::{TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse},
 };
 use std::{collections::BTreeMap, io, sync::Arc};
@@ -47,11 +47,6 @@ pub(super) fn change_membership(
     change: ChangeMembers<u64, EmptyNode>,
 ) -> BoxFuture<'_, Result<(), RaftError<Types, ClientWriteError<Types>>>> {
     Box::pin(async move { raft.change_membership(change, true).await.map(drop) })
-}
-
-/// Asks a quorum whether this replica leads: Raft's ReadIndex.
-pub(super) fn read_index(raft: &Core) -> BoxFuture<'_, Result<(), RaftError<Types, LinearizableReadError<Types>>>> {
-    Box::pin(async move { raft.ensure_linearizable(ReadPolicy::ReadIndex).await.map(drop) })
 }
 
 pub(super) fn shut_down(raft: &Core) -> BoxFuture<'_, io::Result<()>> {

@@ -12,21 +12,18 @@
 //!
 //! A read that another voter forwards carries that voter's vote. In a group of three voters that is already a quorum.
 //!
-//! openraft's own confirmation is not used. It takes the answer to any append as one to every append that ends with the
-//! same entry, so an answer that was long on its way confirms a leader that has been replaced since.
-//!
 //! A follower may apply an entry before its leader does, and tell watchers of it. So a read also waits for the entries
 //! that followers were told to be committed: otherwise a watcher could read an older value than it was told of.
 
 use super::{
-    Machine, RunningGroup, Vote, calls,
+    Machine, RunningGroup, Vote,
     network::service,
     types::{LeaderId, Types, decode, encode},
 };
 use crate::peers::Lane;
 use bytes::Bytes;
 use futures::{StreamExt, stream::FuturesUnordered};
-use openraft::{ServerState, errors::RaftError, metrics::RaftMetrics, vote::RaftLeaderId};
+use openraft::{ServerState, metrics::RaftMetrics, vote::RaftLeaderId};
 use parking_lot::Mutex;
 use sojourn_core::NodeId;
 use std::{collections::BTreeSet, io, time::Duration};
@@ -75,12 +72,10 @@ impl<M: Machine> RunningGroup<M> {
     pub async fn confirm_read(&self) -> io::Result<bool> {
         let shown = self.checkpointer.pace.told();
         self.note_own_lead();
-        if self.confirms_by_position && !self.is_confirmed_by_votes().await {
-            return match calls::read_index(self.raft()).await {
-                Ok(_) => Ok(true),
-                Err(RaftError::APIError(_)) => Ok(false),
-                Err(RaftError::Fatal(error)) => Err(io::Error::other(error)),
-            };
+        if self.confirms_by_position
+            && let Some(last) = self.entry_under_way()
+        {
+            return Ok(self.is_confirmed_by_votes().await || self.has_applied(last).await);
         }
         // The votes are not enough as long as this leader is new and has applied nothing yet, or a quorum is
         // unreachable.
@@ -125,6 +120,12 @@ impl<M: Machine> RunningGroup<M> {
         }
         // Boxed, as each read would carry the room for it.
         Box::pin(self.raft().wait(Some(CONFIRM_PATIENCE)).applied_index_at_least(Some(shown), "a read")).await.is_ok()
+    }
+
+    /// The last entry of this leader, if it is not applied yet. Its commit is no confirmation: the answers may be older than the read.
+    fn entry_under_way(&self) -> Option<u64> {
+        let (last, applied) = (self.metrics().last_log_index, self.checkpointer.applied_id().map(|id| id.index));
+        last.filter(|_| last > applied && !self.leads().is_empty())
     }
 
     /// This node's own confirmation counts in its [`VoteHistory`](super::vote_history::VoteHistory) too.
