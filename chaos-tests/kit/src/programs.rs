@@ -8,6 +8,12 @@ use std::{
     process::{self, Command, Output},
 };
 
+/// The directory of the profile in which cargo has built a program. It has tests in `build/PACKAGE/HASH/out`.
+pub fn profile_directory(program: &Path) -> &Path {
+    let build = program.ancestors().nth(4).filter(|it| it.ends_with("build"));
+    build.unwrap_or(program).parent().unwrap_or(program)
+}
+
 /// The workspace that this crate was built from.
 pub fn workspace() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).map(Path::to_owned).unwrap_or_default()

@@ -1,7 +1,7 @@
 //! Tests that this machine cannot run. They count as passed, so they are also listed in a file, from which the last test program of a
 //! `cargo test` prints a total.
 
-use crate::cluster::profile_directory;
+use crate::programs::profile_directory;
 use std::{
     collections::{BTreeMap, BTreeSet},
     env,

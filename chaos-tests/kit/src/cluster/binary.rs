@@ -1,5 +1,6 @@
 //! Finds the `sojourn` that is run, and never a stale one unnoticed.
 
+use super::profile_directory;
 use crate::{build, cargo, workspace};
 use anyhow::{Context, ensure};
 use std::{
@@ -8,12 +9,6 @@ use std::{
     path::{Path, PathBuf},
     sync::Once,
 };
-
-/// The directory of the profile in which cargo has built a program. It has tests in `build/PACKAGE/HASH/out`.
-pub fn profile_directory(program: &Path) -> &Path {
-    let build = program.ancestors().nth(4).filter(|it| it.ends_with("build"));
-    build.unwrap_or(program).parent().unwrap_or(program)
-}
 
 /// The profile of a program that lies where cargo puts it. Published figures are of `dist`.
 pub fn profile_of(program: &Path) -> Option<&'static str> {

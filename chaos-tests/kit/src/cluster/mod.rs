@@ -13,7 +13,8 @@ mod region;
 mod secured;
 mod spec;
 
-pub use binary::{profile_directory, profile_of, sojourn_binary};
+pub use crate::programs::profile_directory;
+pub use binary::{profile_of, sojourn_binary};
 pub use layout::{eu, na};
 pub use process::Node;
 pub use region::{Lead, Region};

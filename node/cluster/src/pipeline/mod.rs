@@ -6,7 +6,7 @@
 //! 4. [`propose`] runs at that leader, and logs the write or answers the read.
 //! 5. [`reply`] decodes values and reports the result.
 //!
-//! A single request is a batch of one, and a [`Context`] travels with it. Each stage owns its state.
+//! A single request is a batch of one, and a `Context` travels with it. Each stage owns its state.
 //! One that a request does not need costs it a look at the namespace's settings.
 
 mod backend;
