@@ -9,7 +9,7 @@ use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, SanType,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType,
 };
 use serde::Serialize;
 use sojourn_consensus::certificates::{Description, NODE_NAME};
@@ -259,7 +259,7 @@ fn init(OutputDirectory { dir, days }: &OutputDirectory) -> anyhow::Result<()> {
         );
     }
     fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
-    let authority = CertifiedIssuer::self_signed(authority_params(*days), KeyPair::generate()?)?;
+    let authority = CertifiedIssuer::self_signed(authority_params(*days), new_key()?)?;
     write(&key, KEY_MODE, &authority.key().serialize_pem())?;
     write(&certificate, CERTIFICATE_MODE, &authority.pem())?;
     tell(&format!(
@@ -325,7 +325,7 @@ fn certify(
     params.extended_key_usages = purposes;
     // Clients that trust two authorities of the same name tell them apart by this.
     params.use_authority_key_identifier_extension = true;
-    let key = KeyPair::generate()?;
+    let key = new_key()?;
     let certificate = params.signed_by(&key, &authority)?;
     let (certificate_file, key_file) = (dir.join(format!("{name}.pem")), dir.join(format!("{name}.key")));
     write(&key_file, KEY_MODE, &key.serialize_pem())?;
@@ -374,6 +374,11 @@ fn tell(line: &str) -> anyhow::Result<()> {
     Ok(writeln!(std::io::stdout(), "{line}")?)
 }
 
+/// Not rcgen's default, P-384. ring computes that so slowly that the handshakes after a partition stall a node's other requests.
+fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -399,6 +404,10 @@ mod tests {
         let file = |name: &str| directory.path().join("certs").join(name);
         let files = Files { certificate: file("na-1.pem"), key: file("na-1.key"), authority: file("authority.pem") };
         Certificates::open(&RealEnv::current(), &files).expect("taken");
+        for name in ["authority.key", "na-1.key"] {
+            let key = KeyPair::from_pem(&fs::read_to_string(file(name)).expect("a file")).expect("a key");
+            assert_eq!(key.algorithm(), &PKCS_ECDSA_P256_SHA256);
+        }
         let renew = |within: u64, all: bool| {
             run(&CertsArgs { command: Command::Renew { within: within * 86_400_000, all, place: place() } })
         };
