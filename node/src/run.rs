@@ -154,6 +154,7 @@ pub struct Listeners {
     pub http: TcpListener,
     /// Other nodes.
     pub peers: TcpListener,
+    opened: tokio::time::Instant,
 }
 
 impl Listeners {
@@ -163,6 +164,7 @@ impl Listeners {
     /// An address is in use, or does not belong to this machine.
     pub async fn bind(listen: &Listen) -> anyhow::Result<Self> {
         Ok(Self {
+            opened: tokio::time::Instant::now(),
             grpc: bind("listen.grpc", listen.grpc).await?,
             resp: bind("listen.resp", listen.resp).await?,
             http: bind("listen.http", listen.http).await?,
@@ -403,6 +405,7 @@ impl Running {
         };
         let grpc = sojourn_grpc::serve(listeners.grpc, (api, gatekeeper.clone()), options, closing.clone());
         let options = RespOptions {
+            opened: Some(listeners.opened),
             clients_max: shares.resp,
             buffer_bytes_max: usize::try_from(config.total_memory_bytes() / 10).unwrap_or(1 << 30),
             cluster: config.resp_cluster,

@@ -52,6 +52,9 @@ async fn accept_all(
     if let Some(Err(error)) = server.options.registry.as_ref().map(|registry| metrics::register(&server, registry)) {
         tracing::warn!(%error, "cannot register the Redis listener's metrics");
     }
+    if let Some(opened) = server.options.opened {
+        server.pauses.start_looking(opened);
+    }
     let mut connections = JoinSet::new();
     let mut looks =
         tokio::time::interval_at(sojourn_storage::env::on_timer_grid(tokio::time::Instant::now()), pauses::LOOK_EVERY);

@@ -29,6 +29,8 @@ use std::{
 /// Options of the Redis endpoint.
 #[derive(Clone)]
 pub struct RespOptions {
+    /// When the listener was opened, if that was some time before it is served.
+    pub opened: Option<tokio::time::Instant>,
     /// The most connections. Further ones receive an error and are closed.
     pub clients_max: usize,
     /// The memory for the unread replies and unprocessed requests of all connections.
@@ -73,6 +75,7 @@ pub struct Permissions {
 impl Default for RespOptions {
     fn default() -> Self {
         Self {
+            opened: None,
             clients_max: 20_000,
             buffer_bytes_max: 1 << 30,
             cluster: false,

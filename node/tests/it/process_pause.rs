@@ -158,3 +158,24 @@ fn writes_that_are_sent_after_a_pause_and_a_delete_are_applied() {
         assert_eq!(Vec::from_iter(replies.iter().map(|_| writer.reply())), replies, "{write}");
     }
 }
+
+#[test]
+fn a_save_that_queues_at_a_starting_node_undoes_no_logout() {
+    let cluster = &crate::spec_with_defaults("na", 3).dev();
+    assert_eq!(cluster.served_at(na(1), "SET s:gone alice EX 3600"), "+OK");
+    cluster.dev(&["kill", "na-0"]).done();
+    assert_eq!(cluster.served_at(na(1), "GET s:gone"), "alice");
+    std::thread::scope(|scope| {
+        scope.spawn(|| cluster.dev(&["start", "na-0"]).done());
+        let began = Instant::now();
+        while TcpStream::connect(cluster.at(na(0))).is_err() {
+            assert!(began.elapsed() < Duration::from_secs(60), "the port stays closed");
+            sleep(Duration::from_millis(1));
+        }
+        let [mut save] = queue(cluster, na(0), ["SET s:gone alice EX 3600"]);
+        sleep(Duration::from_millis(10));
+        assert_eq!(cluster.redis_at(na(1), "DEL s:gone"), ":1");
+        let reply = save.reply();
+        assert_eq!(cluster.served_at(na(1), "EXISTS s:gone"), ":0", "the save was answered with {reply}");
+    });
+}

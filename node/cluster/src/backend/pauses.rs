@@ -28,7 +28,10 @@ const SETTLE_MS: u64 = 2_000;
 /// Reading what has queued takes this fraction of the pause at most, up to that of the shortest outage.
 const DRAIN_DIVISOR: u64 = 4;
 
-/// Records pauses. Reports none until [`Pauses::look`] has been called for the first time.
+/// How long before the creation of [`Pauses`] one can have begun, as while the node read its disk.
+const START_MAX: Duration = Duration::from_hours(24);
+
+/// Records pauses. Reports none until [`Pauses::look`] or [`Pauses::start_looking`] has been called.
 #[derive(Debug)]
 pub struct Pauses {
     origin: Instant,
@@ -39,11 +42,20 @@ pub struct Pauses {
 
 impl Default for Pauses {
     fn default() -> Self {
-        Self { origin: Instant::now(), looked_ms: u64::MAX.into(), last: Default::default() }
+        let now = Instant::now();
+        Self { origin: now.checked_sub(START_MAX).unwrap_or(now), looked_ms: u64::MAX.into(), last: Default::default() }
     }
 }
 
 impl Pauses {
+    /// The first look. Requests have queued since the port was `opened`, so the node's start counts as a pause, however short.
+    pub fn start_looking(&self, opened: Instant) {
+        let [opened_ms, now_ms] = [opened, Instant::now()].map(|time| self.ms(time));
+        self.last[Delay::Queue as usize].iter().zip([opened_ms, now_ms]).for_each(|(last, ms)| last.store(ms, Relaxed));
+        self.looked_ms.store(opened_ms.saturating_sub(millis(LOOK_EVERY)), Release);
+        self.look();
+    }
+
     /// Must be called every [`LOOK_EVERY`]. A longer gap between calls is a pause.
     pub fn look(&self) {
         let now_ms = self.ms(Instant::now());
@@ -159,6 +171,21 @@ mod tests {
         assert_eq!(pauses.delay_since(pauses.sent_after()), Some(Delay::Queue));
         assert_eq!(pauses.draining_until(), Some(before + Duration::from_millis(230)));
         assert!(!pauses.was_paused_recently());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_start_is_a_pause_and_so_is_a_freeze_right_after_it() {
+        for (start_ms, frozen_ms, delay) in
+            [(2_000, 0, Some(Delay::Outage)), (20, 0, Some(Delay::Queue)), (0, 1_000, Some(Delay::Outage))]
+        {
+            let opened = Instant::now();
+            sleep(Duration::from_millis(start_ms)).await;
+            let pauses = Pauses::default();
+            pauses.start_looking(opened);
+            sleep(Duration::from_millis(frozen_ms)).await;
+            assert_eq!(pauses.delay_since(pauses.sent_after()), delay);
+            assert!(pauses.sent_after() <= opened + if frozen_ms > 0 { LOOK_EVERY } else { Duration::ZERO });
+        }
     }
 
     #[tokio::test(start_paused = true)]
