@@ -11,6 +11,7 @@ use sojourn_core::{
     Answer, Key, Life, Query, Record, RegionId, Stamp,
     key_leases::{Intent, Recall, is_absent, version_of},
     policy::Consistency,
+    request_routing::OrderedBy,
 };
 use std::{collections::BTreeSet, time::Duration};
 use tokio::time::{sleep, timeout};
@@ -44,6 +45,9 @@ impl SessionRouter {
     /// Grants or gives up a lease, if the query asks for that. The caller has confirmed that this node leads the shard.
     pub(crate) fn serve_lease(&self, held: &Shard, now: Stamp, query: &Query) -> Result<LeaseReply, WriteError> {
         match query {
+            Query::GetLeased { key, by, intent: Intent::Read, .. } if self.is_misdirected(held, key, *by) => {
+                Ok(LeaseReply::None)
+            }
             Query::GetLeased { key, by, intent, .. } if self.reserves(key) => {
                 self.grant(held, now, key, (*by, *intent))
             }
@@ -56,6 +60,17 @@ impl SessionRouter {
             }),
             _other => Ok(LeaseReply::None),
         }
+    }
+
+    /// Whether an unknown minted id leads neither here nor to the region that asks. That region may have missed a failover, and would
+    /// take a lease on the id's absence for its primary's answer.
+    fn is_misdirected(&self, held: &Shard, key: &Key, by: RegionId) -> bool {
+        self.minted_in(key).is_some()
+            && held.group.machine().audit(|state| state.home(key).is_none())
+            && match self.place(held, key) {
+                OrderedBy::Away(primary) => primary != by,
+                place => matches!(place, OrderedBy::Nobody(_)),
+            }
     }
 
     fn grant(
