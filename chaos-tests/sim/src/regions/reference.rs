@@ -111,6 +111,8 @@ pub struct Settlement {
     pub at: Duration,
     /// The sessions as their region had left them.
     pub mine: Vec<(Key, Rank)>,
+    /// Those of them that are current afterwards, each with whether it is a delete.
+    pub applied: BTreeMap<Key, bool>,
     /// What became of them.
     pub tally: Tally,
 }
@@ -213,7 +215,7 @@ impl Reference {
             let Command { request, key, op, .. } = &command;
             let settled = matches!(op, Op::Settle { .. });
             let home = state.record(key).map_or(id, |record| record.home);
-            let base = state.record(key).map(|record| rank_of(&record));
+            let base = state.record(key).map(|record| record.rank());
             let found = base.map(|(incarnation, _)| incarnation);
             let acting = state.acts_for(home).map(|epoch| by(home, epoch));
             let is_sweep = matches!(op, Op::Swept { known } if *known != Collectable::default());
@@ -230,7 +232,7 @@ impl Reference {
             let mut bases = Vec::with_capacity(effects.len());
             for effect in &effects {
                 let known = base.filter(|_| effect.key == *key && bases.is_empty());
-                let last = self.last.insert((region, shard, effect.key.clone()), rank_of(&effect.record));
+                let last = self.last.insert((region, shard, effect.key.clone()), effect.record.rank());
                 bases.push(known.or(last));
                 if let (Op::Absorb { .. }, Some(last)) = (op, last) {
                     self.replaced.insert((region, effect.key.clone(), last), stamp);
@@ -244,11 +246,11 @@ impl Reference {
             // next: those of a user who is revoked.
             if let Op::Slot { slot, .. } = op {
                 let brought = state.records(None).filter(|(key, _)| key.slot() == *slot);
-                self.last.extend(brought.map(|(key, record)| ((region, shard, key.clone()), rank_of(&record))));
+                self.last.extend(brought.map(|(key, record)| ((region, shard, key.clone()), record.rank())));
             }
             if let Op::Absorb { absorbed } = op {
                 for Effect { key, record, .. } in &effects {
-                    self.received.entry((key.clone(), rank_of(record))).or_default().push((id, seen.at));
+                    self.received.entry((key.clone(), record.rank())).or_default().push((id, seen.at));
                     let first = self.arrivals.entry((region, key.clone())).or_insert(seen.at);
                     *first = seen.at.min(*first);
                 }
@@ -277,7 +279,7 @@ impl Reference {
             }
             match (op, &outcome) {
                 (&Op::Assume { home, epoch }, Outcome::Done) => {
-                    let held = state.records(None).map(|(key, record)| (key.clone(), (rank_of(&record), record.home)));
+                    let held = state.records(None).map(|(key, record)| (key.clone(), (record.rank(), record.home)));
                     let held = held.collect();
                     let served = state.served(table, shard);
                     self.assumed.push(Assumed { by: by(home, epoch), held, served });
@@ -286,14 +288,17 @@ impl Reference {
                     self.promised.entry((id, home, epoch)).or_insert(seen.at);
                 }
                 (&Op::Settle { by, home, ref orphans, .. }, Outcome::Settled(tally)) => {
-                    let mine = orphans.iter().map(|orphan| (orphan.key.clone(), rank_of(&orphan.mine))).collect();
+                    let mine = orphans.iter().map(|orphan| (orphan.key.clone(), orphan.mine.rank())).collect();
                     let (request, epoch) = ((request.origin, request.sequence), state.acts_for(home).unwrap_or(0));
-                    self.settlements.push(Settlement { by, home, epoch, request, at: seen.at, mine, tally: *tally });
+                    let (at, rank) = (seen.at, |key: &Key| state.record(key).map(|record| record.rank()));
+                    let applied = orphans.iter().filter(|it| rank(&it.key) == Some(it.mine.rank()));
+                    let applied = applied.map(|it| (it.key.clone(), it.mine.was_deleted_after(0))).collect();
+                    self.settlements.push(Settlement { by, home, epoch, request, at, mine, applied, tally: *tally });
                 }
                 _ => {}
             }
             if request.origin != 0 && !settled {
-                let rank = state.record(key).map(|record| rank_of(&record));
+                let rank = state.record(key).map(|record| record.rank());
                 let has_changed = rank != base;
                 let applied = Applied { region, at: seen.at, outcome, found, has_changed, stamp, rank, by: acting };
                 self.requests.entry((request.origin, request.sequence)).or_default().push(applied);
@@ -391,10 +396,6 @@ fn as_done(world: &World) -> Option<State> {
 /// The fields of a session.
 pub fn fields(state: &State, key: &Key) -> Option<Fields> {
     state.record(key)?.fields().cloned()
-}
-
-fn rank_of(record: &Record) -> Rank {
-    (record.incarnation, record.version)
 }
 
 /// Whether a session ended because whoever made a page did not know it: its tombstone goes at once.

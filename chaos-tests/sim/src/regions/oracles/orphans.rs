@@ -109,15 +109,20 @@ fn check_return(
     findings.coverage.add("sessions changed beyond a cut", cut.len() as u64);
 }
 
-/// The writes of a settlement with a conflict that the conflict log lacks. Transactions link keys into one settlement, and a key that
-/// the successor already had in that version loses nothing if another one conflicts.
+/// The writes of a settlement with a conflict that the conflict log lacks. Transactions link keys into one settlement. A write needs no
+/// entry if the successor had it already, or if it applied: a delete always may, and others only if none of their group has lost.
 fn missing_conflicts(
-    settlement: &Settlement,
+    Settlement { mine, applied, tally, .. }: &Settlement,
     is_logged: impl Fn(&(Key, Rank)) -> bool,
     was_replicated: impl Fn(&(Key, Rank)) -> bool,
-) -> Vec<&(Key, Rank)> {
-    let mut missing = Vec::from_iter(settlement.mine.iter().filter(|write| !is_logged(write)));
-    if missing.len() as u64 <= settlement.tally.already_applied {
+) -> Vec<(Key, Rank)> {
+    let mut missing = Vec::from_iter(mine.iter().filter(|write| !is_logged(write)).cloned());
+    let has_won = mine.iter().all(|write| applied.contains_key(&write.0) || was_replicated(write));
+    let may_apply = |(key, _): &(Key, Rank)| applied.get(key).is_some_and(|is_delete| has_won || *is_delete);
+    if missing.iter().filter(|write| may_apply(write)).count() as u64 <= tally.merged + tally.fast_forwarded {
+        missing.retain(|write| !may_apply(write));
+    }
+    if missing.len() as u64 <= tally.already_applied {
         missing.retain(|write| !was_replicated(write));
     }
     missing
@@ -183,22 +188,26 @@ mod tests {
     use super::*;
     use sojourn_core::{Incarnation, NamespaceId, Version};
 
-    /// How many of the writes `a` and `b` are reported, if one of them conflicts and so many were counted as already applied.
-    fn reported(already_applied: u64, logged: &str, replicated: &str) -> usize {
+    /// How many of the writes `a` and `b` are reported.
+    fn reported(tally: Tally, logged: &str, replicated: &str, applied: &[(&str, bool)]) -> usize {
         let rank = (Incarnation { stamp: 1, region: RegionId(0) }, Version::default());
-        let mine = [b"a", b"b"].map(|id| (Key::new(NamespaceId(0), id).unwrap(), rank)).into();
-        let tally = Tally { already_applied, journaled: 2 - already_applied, ..Tally::default() };
-        let (by, at) = (RegionId(0), Duration::ZERO);
-        let settlement = Settlement { by, home: by, epoch: 1, request: (1, 1), at, mine, tally };
+        let key = |id: &str| Key::new(NamespaceId(0), id.as_bytes()).unwrap();
+        let applied = applied.iter().map(|(id, is_delete)| (key(id), *is_delete)).collect();
+        let (by, at, mine) = (RegionId(0), Duration::ZERO, ["a", "b"].map(|id| (key(id), rank)).into());
+        let settlement = Settlement { by, home: by, epoch: 1, request: (1, 1), at, mine, applied, tally };
         let is_in = |ids: &str, key: &Key| ids.as_bytes().contains(&key.id()[0]);
         missing_conflicts(&settlement, |(key, _)| is_in(logged, key), |(key, _)| is_in(replicated, key)).len()
     }
 
     #[test]
-    fn only_a_write_that_had_replicated_and_was_counted_so_needs_no_conflict_entry() {
-        assert_eq!(reported(1, "a", "b"), 0);
-        assert_eq!(reported(1, "a", ""), 1);
-        assert_eq!(reported(0, "a", "b"), 1);
-        assert_eq!(reported(1, "", "ab"), 2);
+    fn only_a_write_that_had_replicated_or_applied_whole_and_was_counted_so_needs_no_conflict_entry() {
+        let tally =
+            |(already_applied, merged, journaled)| Tally { already_applied, merged, journaled, fast_forwarded: 0 };
+        let [known, merged, lost] = [(1, 0, 1), (0, 1, 1), (0, 0, 2)].map(tally);
+        assert_eq!([("a", "b"), ("a", ""), ("", "ab")].map(|it| reported(known, it.0, it.1, &[])), [0, 1, 2]);
+        assert_eq!(reported(lost, "a", "b", &[]), 1);
+        let applied = [&[("a", false), ("b", false)][..], &[("b", true)], &[("b", false)], &[]];
+        assert_eq!(applied.map(|it| reported(merged, "a", "", it)), [0, 0, 1, 1], "won, a delete, torn, dropped");
+        assert_eq!(reported(lost, "a", "", applied[0]), 1);
     }
 }
