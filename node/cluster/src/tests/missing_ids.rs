@@ -134,10 +134,11 @@ async fn a_minted_id_is_missing_if_its_home_points_to_a_region_that_lacks_it() {
 
 #[tokio::test(start_paused = true)]
 async fn a_request_for_a_lease_on_a_minted_id_is_sent_on_to_its_primary() {
-    let world = beside(82, Answer::Record(None)).await;
+    let world = World::founded(82, 1).await;
     let (store, policy) = (&world.node(1).store, Policy { consistency: Consistency::Strong, ..Policy::default() });
     let minted = Minted { region: HOME, absolute_deadline: store.now_ms() + policy.absolute_ms };
     store.change_region(RegionCommand::SetNamespace { name: "default".to_owned(), policy }).await.expect("changed");
+    world.connect(Arc::new(Others(Answer::Record(None))));
     let key = Key::new(NamespaceId(0), &store.region().mint_key.mint(NamespaceId(0), minted, 7, Slot::default()));
     let (key, third) = (key.expect("an id"), RegionId(2));
     for (by, intent, is_sent_on) in
