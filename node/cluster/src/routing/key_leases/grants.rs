@@ -65,8 +65,8 @@ impl SessionRouter {
     /// Whether an unknown minted id leads neither here nor to the region that asks. That region may have missed a failover, and would
     /// take a lease on the id's absence for its primary's answer.
     fn is_misdirected(&self, held: &Shard, key: &Key, by: RegionId) -> bool {
-        self.minted_in(key).is_some()
-            && held.group.machine().audit(|state| state.home(key).is_none())
+        held.group.machine().audit(|state| state.home(key).is_none())
+            && self.minted_in(key).is_some()
             && match self.place(held, key) {
                 OrderedBy::Away(primary) => primary != by,
                 place => matches!(place, OrderedBy::Nobody(_)),
