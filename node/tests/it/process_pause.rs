@@ -159,6 +159,31 @@ fn writes_that_are_sent_after_a_pause_and_a_delete_are_applied() {
     }
 }
 
+/// A logout with a late save and a cache's refill are the same requests. Only the namespace can say which they are.
+#[test]
+fn a_save_after_a_delayed_read_and_a_delete_is_refused_unless_its_key_is_no_session() {
+    let cluster = &crate::spec_with_defaults("na", 1).dev();
+    let mut pools = ["SELECT 0", "SELECT 1"].map(|select| queue(cluster, na(0), [select; 2]));
+    for [page, other] in &mut pools {
+        page.send("SET key old EX 3600");
+        assert_eq!([page.reply(), page.reply(), other.reply()], ["+OK"; 3]);
+    }
+    cluster.done(&["namespace", "set", "db1", "--session-keys", "none"]);
+    cluster.dev(&["stop", "na-0"]).done();
+    pools.iter_mut().for_each(|[page, _]| page.send("GET key"));
+    sleep(Duration::from_secs(2));
+    cluster.dev(&["cont", "na-0"]).done();
+
+    let [session, cache] = pools.map(|[mut page, mut other]| {
+        assert_eq!(page.reply(), "old");
+        other.send("DEL key");
+        assert_eq!(other.reply(), ":1");
+        page.send("SET key new EX 3600");
+        page.reply()
+    });
+    assert!(session.contains(REFUSED) && cache == "+OK", "{session}; {cache}");
+}
+
 #[test]
 fn a_save_that_queues_at_a_starting_node_undoes_no_logout() {
     let cluster = &crate::spec_with_defaults("na", 3).dev();
