@@ -13,7 +13,9 @@ pub enum App {
     Locked(Atomically, LockSlot),
     /// Counts the request.
     Counter,
-    /// Invalidates a cache entry, and refills it.
+    /// Invalidates a cache entry that [`SESSION_KEYS`] excludes, and refills it.
+    DeclaredCache,
+    /// The same with an entry that counts as a session. It refills after a miss: after a delayed hit, that is a late save.
     Cache,
     /// Adds a device to the user's index, or removes one. At times that empties it.
     Index,
@@ -39,7 +41,7 @@ pub enum LockSlot {
 /// A command's name and arguments.
 pub type Words = Vec<String>;
 
-/// A write to keys other than the session.
+/// A write to keys other than the session, or a read if it has no changes.
 pub struct Request {
     /// Several are a transaction.
     pub commands: Vec<Words>,
@@ -47,6 +49,9 @@ pub struct Request {
     /// Whether another connection of the pool sends it.
     pub is_on_other_connection: bool,
 }
+
+/// The only setting of the drills. All other keys keep the defaults, and so meet the rule for late saves.
+pub const SESSION_KEYS: &str = "*,!declared:*";
 
 const TRANSFER: &str = "redis.call('decrby', KEYS[1], 1) return redis.call('incrby', KEYS[2], 1)";
 
@@ -60,7 +65,7 @@ impl App {
         &[
             Cart, Cart, Cart, Cart, Cart, Cart, Cart, Cart, Cart, Cart, Cart, Cart,
             Locked(Script, Same), Locked(Script, Other), Locked(Transaction, Same), Locked(Transaction, Other),
-            Cache, Cache, Transfer(Script), Transfer(Transaction), Counter, Index,
+            DeclaredCache, Cache, Transfer(Script), Transfer(Transaction), Counter, Index,
         ]
     };
 
@@ -76,7 +81,7 @@ impl App {
 
     /// Whether its pages delete keys that are not locks, and create them again. To the store, that is a logout and a login.
     pub fn recreates_keys(self) -> bool {
-        matches!(self, Self::Cache | Self::Index | Self::Transfer(_))
+        matches!(self, Self::DeclaredCache | Self::Cache | Self::Index | Self::Transfer(_))
     }
 
     /// The names of its values, and the command that reads them in this order. Locks are not read.
@@ -85,6 +90,7 @@ impl App {
         match self {
             Self::Cart | Self::Locked(..) => None,
             Self::Counter => Some((&["count"], words(&["GET", &key("count")]))),
+            Self::DeclaredCache => Some((&["declared"], words(&["GET", &key("declared")]))),
             Self::Cache => Some((&["cache"], words(&["GET", &key("cache")]))),
             Self::Index => Some((&DEVICES, words(&["SMISMEMBER", &key("index"), DEVICES[0], DEVICES[1]]))),
             Self::Transfer(_) => Some((&["credit", "reserved"], words(&["MGET", &key("credit"), &key("reserved")]))),
@@ -106,11 +112,12 @@ impl App {
         match self {
             Self::Cart | Self::Locked(..) => Vec::new(),
             Self::Counter => vec![request(&[&["INCR", &key("count")]], &[Change::Add("count", 1)])],
-            Self::Cache => {
-                let version = item as i64 + 1;
-                let set = ["SET", &key("cache"), &version.to_string(), "EX", "3600"];
-                let fill = request(&[&set], &[Change::Set("cache", version)]);
-                (item > 0).then(|| delete("cache")).into_iter().chain([fill]).collect()
+            Self::DeclaredCache | Self::Cache => {
+                let (name, version) = (if self == Self::Cache { "cache" } else { "declared" }, item as i64 + 1);
+                let set = ["SET", &key(name), &version.to_string(), "EX", "3600"];
+                let miss = (self == Self::Cache && item > 0).then(|| request(&[&["GET", &key(name)]], &[]));
+                let fill = request(&[&set], &[Change::Set(name, version)]);
+                (item > 0).then(|| delete(name)).into_iter().chain(miss).chain([fill]).collect()
             }
             Self::Index => {
                 let device = DEVICES[item % DEVICES.len()];

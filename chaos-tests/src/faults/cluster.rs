@@ -78,13 +78,17 @@ impl Cluster {
         poll(SETTLE_TIMEOUT, log_in).await.or_else(|error| self.check_running().and(Err(error)))?;
         drop(balancer);
         // Operators configure their namespace, and one that nobody has touched would get the defaults of the larger cluster anyway.
-        let node = self.network.address(first[0], Port::Http).to_string();
-        let words = ["namespace", "set", "default", "--idle-timeout", "2h", "--node", &node];
-        run(Command::new(&self.program).args(words))?;
+        self.configure("--idle-timeout", "2h")?;
         try_join_all(first.iter().map(|host| self.stop(*host))).await?;
         (self.is_single_region, self.is_grown) = (false, true);
         self.start(&self.hosts())?;
         operator.insist(first[0], "/v1/regions/policy", &json!({ "failover": "automatic" })).await
+    }
+
+    /// Changes a setting of the users' namespace.
+    pub fn configure(&self, flag: &str, value: &str) -> Result<()> {
+        let node = self.network.address(Host { region: 0, node: 0 }, Port::Http).to_string();
+        run(Command::new(&self.program).args(["namespace", "set", "default", flag, value, "--node", &node])).map(drop)
     }
 
     pub fn hosts(&self) -> Vec<Host> {

@@ -132,8 +132,6 @@ pub struct Page {
     pub write: Option<Write>,
     /// The user's other values before the updates, if the page has read them.
     pub seen: Option<Cells>,
-    /// How long that read took.
-    pub seen_after_s: f64,
     pub updates: Vec<Update>,
     pub error: Option<String>,
 }
@@ -142,18 +140,7 @@ impl Page {
     /// A page that has not sent anything yet.
     pub fn begin(action: Action, via: Host, now: f64) -> Self {
         let (read, updates) = (Read::Failed, Vec::new());
-        Self {
-            action,
-            via,
-            began: now,
-            ended: now,
-            read,
-            write: None,
-            seen: None,
-            seen_after_s: 0.0,
-            updates,
-            error: None,
-        }
+        Self { action, via, began: now, ended: now, read, write: None, seen: None, updates, error: None }
     }
 
     /// Whether its write of the session was acknowledged.

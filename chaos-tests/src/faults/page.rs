@@ -172,7 +172,6 @@ impl Visit<'_> {
     async fn read_others(&mut self, connection: &mut Connection) -> anyhow::Result<Cells> {
         let mut seen = Cells::new();
         let Some((names, command)) = self.app.read(self.key) else { return Ok(seen) };
-        let began = self.recorder.now();
         let replies = match connection.call(&bytes(&command)).await? {
             Reply::Array(replies) => replies,
             reply => vec![reply],
@@ -180,7 +179,7 @@ impl Visit<'_> {
         for (name, reply) in names.iter().zip(&replies) {
             seen.extend(number(reply)?.map(|value| (*name, value)));
         }
-        (self.page.seen, self.page.seen_after_s) = (Some(seen.clone()), self.recorder.now() - began);
+        self.page.seen = Some(seen.clone());
         Ok(seen)
     }
 
@@ -194,6 +193,9 @@ impl Visit<'_> {
             }
             vec![&b"EXEC"[..]]
         };
+        if request.changes.is_empty() {
+            return connection.call(&last).await.map(drop);
+        }
         let reply = self.update(connection, &last, request.changes).await?;
         ensure!(reply != Reply::Nil, "{:?} was dropped", request.commands);
         Ok(())

@@ -1,6 +1,7 @@
 //! Runs drills on one binary: users arrive, the fault happens, the cluster recovers, and every session is audited.
 
 use super::{
+    apps::SESSION_KEYS,
     balancer::Balancer,
     cluster::Cluster,
     fault::Fault,
@@ -89,6 +90,10 @@ impl Stage<'_> {
     async fn play(&self, cluster: &Cluster, drill: &Drill, wording: Wording) -> anyhow::Result<(History, Machine)> {
         let operator = Operator(self.network.clone());
         wait_until_healthy(cluster, &operator).await.context("the cluster was not healthy before the fault")?;
+        // Earlier releases lack the setting.
+        if wording != Wording::Legacy {
+            cluster.configure("--session-keys", SESSION_KEYS)?;
+        }
         let steps = poll(SETTLE_TIMEOUT, async || aim(drill, &operator).await).await?;
         let (recorder, balancer) = (Recorder::start(), Arc::new(Balancer::new(operator.clone())));
         recorder.lock().troubled = steps.iter().flat_map(|step| step.fault.troubled(step.at)).collect();

@@ -19,9 +19,6 @@ use std::collections::BTreeMap;
 /// A save that was acknowledged so long before a fault has replicated.
 const REPLICATED_AFTER_S: f64 = 1.0;
 
-/// A read that waits for an outage or a failover pauses at least so long.
-const WAITED_S_MIN: f64 = 0.04;
-
 /// Whose harm it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -193,15 +190,7 @@ impl Rules<'_> {
             && page.read != Read::Failed
             && self.last_failover.is_some_and(|at| page.began < at);
         let is_in_trouble = history.returned.is_none_or(|returned| page.began < returned);
-        is_exposed && ((may_fail || is_in_doubt) && is_in_trouble || self.is_like_late_save(session, page))
-    }
-
-    /// A read that a failover has delayed, a delete on another connection and a save are the same requests as a logout that the save would
-    /// undo. Only `session_keys` can say that they are a cache's, and the drills use the defaults.
-    fn is_like_late_save(&self, session: &Session, page: &Page) -> bool {
-        let has_waited = self.contract.may_fail_over && page.seen_after_s >= WAITED_S_MIN;
-        let is_refused = page.error.as_ref().is_some_and(|error| error.contains("was destroyed"));
-        session.app == App::Cache && has_waited && is_refused && page.seen.as_ref().is_some_and(|seen| !seen.is_empty())
+        is_exposed && (may_fail || is_in_doubt) && is_in_trouble
     }
 
     /// Only a failover may lose a save, only one that had no time to replicate, and only for a user who used another region.

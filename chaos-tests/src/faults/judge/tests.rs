@@ -147,20 +147,12 @@ fn an_invalidated_entry_must_not_return() {
 }
 
 #[test]
-fn a_refill_may_be_refused_only_after_a_read_that_a_failover_has_delayed() {
-    let refused = |app, seen_after_s, error: &str| {
-        let fill = using(5.0, &[], &[(&[Change::Set("cache", 1)], Outcome::Acknowledged)]);
-        let refill = Page { seen_after_s, error: Some(error.to_owned()), ..using(12.0, &[("cache", 1)], &[]) };
-        Session { app, ..user(Habit::Stays, &[fill, refill]) }
-    };
-    let (late, failover) = ("a session with this id was destroyed", Contract::WAIT_OR_FAIL_OVER);
-    assert_eq!(forbidden(refused(App::Cache, 2.0, late), failover), []);
-    assert_eq!(forbidden(refused(App::Cache, 2.0, late), Contract::WAIT), [FailedPage]);
-    for session in
-        [refused(App::Cache, 0.01, late), refused(App::Cache, 2.0, "timeout"), refused(App::Index, 2.0, late)]
-    {
-        assert_eq!(forbidden(session, failover), [FailedPage]);
-    }
+fn a_failover_is_no_excuse_for_a_refused_refill() {
+    let fill = using(5.0, &[], &[(&[Change::Set("cache", 1)], Outcome::Acknowledged)]);
+    let error = Some("a session with this id was destroyed".to_owned());
+    let pages = [fill, Page { error, ..using(12.0, &[("cache", 1)], &[]) }];
+    let session = Session { app: App::Cache, ..user(Habit::Stays, &pages) };
+    assert_eq!(forbidden(session, Contract::WAIT_OR_FAIL_OVER), [FailedPage]);
 }
 
 #[test]
