@@ -181,7 +181,7 @@ impl WorldConnector {
                 peers,
                 followers,
                 repaired: reporter.repaired_copies(),
-                page_reach: self.bounds.page_reach,
+                bounds: self.bounds,
                 compare_every: self.compare_every,
                 streams: Default::default(),
             });

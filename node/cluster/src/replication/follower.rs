@@ -4,6 +4,7 @@
 use super::{
     digest_schedule,
     followers::{Event, Followers},
+    sender::StreamBounds,
     shedding::Shedding,
     urgency::Urgency,
 };
@@ -81,7 +82,7 @@ pub(crate) struct Follower {
     pub(crate) directory: Arc<RegionDirectory>,
     pub(crate) peers: Peers,
     pub(crate) followers: Arc<Followers>,
-    pub(crate) page_reach: usize,
+    pub(crate) bounds: StreamBounds,
     /// The number of the latest stream; each new one gets the next number.
     pub(crate) stream: u64,
     /// How often each slot is compared with the source.
@@ -138,7 +139,10 @@ pub(crate) enum Ended {
 
 /// A batch that has been applied here.
 struct TakenIn {
+    /// As sent, which is how the window counts.
     bytes: u64,
+    /// Its share of [`StreamBounds::logging_bytes_max`].
+    logged_bytes: usize,
     /// The source's index at the end of the batch.
     index: u64,
     echo_ms: Option<u64>,
@@ -272,7 +276,7 @@ impl Follower {
         let is_whole = self.led.sessions().progress(self.source).cursor != Some(begin);
         loop {
             let mut span = Span { after: after.clone(), until: None, slots: slots.clone() };
-            span.until = self.led.sessions().copy_reach(&span, self.page_reach);
+            span.until = self.led.sessions().copy_reach(&span, self.bounds.page_reach);
             let (asked, residency) = self.led.sessions().audit(|state| (state.last_stamp(), state.residency().version));
             let copy = CopyRequest { shard: self.source.shard, begin, span, residency };
             let reply = self.peers.call(remote::COPY, node, &copy, CALL_TIMEOUT).await?;
@@ -386,6 +390,7 @@ impl Follower {
             self.peers.notify(remote::TICK, node, &tick);
         };
         let (mut unpacker, mut parts) = (Unpacker::new().map_err(Ended::NoMemory)?, Vec::new());
+        let mut logging_bytes = 0;
         let (mut shedding, mut last_urgency) = (Shedding::default(), Urgency::Normal);
         let mut silent_at = Instant::now() + SILENCE_MAX;
         let pause = digest_schedule::pause(self.compare_every);
@@ -413,7 +418,8 @@ impl Follower {
             tokio::select! {
                 biased;
                 Some(taken) = taking.next(), if !taking.is_empty() => {
-                    let TakenIn { bytes, index, echo_ms, is_awaited, end_index, homes, old_stores } = taken?;
+                    let TakenIn { bytes, logged_bytes, index, echo_ms, is_awaited, end_index, homes, old_stores } = taken?;
+                    logging_bytes -= logged_bytes;
                     taken_bytes += bytes;
                     logged_index = index;
                     self.copies.hold(self.source, FeedCursor { index, ..begin });
@@ -441,8 +447,9 @@ impl Follower {
                     let ping_ms = self.host.env().clock.boot_ms();
                     tick(taken_bytes, logged_index, Some(ping_ms));
                 }
-                () = &mut frozen => return Err(Ended::Silent),
-                event = timeout_at(silent_at, arrivals.recv()) => {
+                // What has arrived is logged first: the source may never send it again.
+                () = &mut frozen, if arrivals.is_empty() => return Err(Ended::Silent),
+                event = timeout_at(silent_at, arrivals.recv()), if logging_bytes < self.bounds.logging_bytes_max() => {
                     let event = match event {
                         // A new stream would only queue behind the same bytes.
                         Err(_) if self.peers.rpc.is_transferring(node, SILENCE_MAX) => {
@@ -477,6 +484,7 @@ impl Follower {
                         tick(taken_bytes, logged_index, None);
                         continue;
                     }
+                    let logged_bytes = parts.iter().map(|part| part.len()).sum();
                     let Batch { after, next, as_of, echo_ms, end_index, is_awaited, acts, records, edits, old_stores, turned, receipts } =
                         decode_in(version, &std::mem::take(&mut parts).concat())?;
                     let acts = self.accepted_homes(acts)?;
@@ -492,7 +500,8 @@ impl Follower {
                     }
                     told = next;
                     let (bytes, index, homes) = (body.len() as u64, next.index, self.vouched_homes(&acts));
-                    let taken = TakenIn { bytes, index, echo_ms, is_awaited, end_index, homes, old_stores };
+                    logging_bytes += logged_bytes;
+                    let taken = TakenIn { bytes, logged_bytes, index, echo_ms, is_awaited, end_index, homes, old_stores };
                     let urgency = match (is_awaited, echo_ms) {
                         (true, _) => Urgency::Awaited,
                         (false, None) if turned.is_empty() => Urgency::of(&records, &edits, |key, record| self.asks_primary(key, record)),
@@ -542,3 +551,6 @@ impl Drop for Listening {
         self.followers.streams.lock().remove(&self.key);
     }
 }
+
+#[cfg(test)]
+mod tests;

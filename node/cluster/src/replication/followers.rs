@@ -7,7 +7,10 @@
 //! when the tick arrived. When the echo comes, this shard has all of that, so the age of its replicas is known by
 //! this node's own clock.
 
-use super::follower::{Follower, TICK_EVERY};
+use super::{
+    follower::{Follower, TICK_EVERY},
+    sender::StreamBounds,
+};
 use crate::{
     controller::{Controller, Next, Schedule, StepResult},
     host::Host,
@@ -97,7 +100,7 @@ pub(crate) struct Replication {
     pub peers: Peers,
     pub followers: Arc<Followers>,
     pub repaired: Arc<AtomicU64>,
-    pub page_reach: usize,
+    pub bounds: StreamBounds,
     pub compare_every: Duration,
     pub streams: RunningStreams,
 }
@@ -125,7 +128,7 @@ impl Controller for Replication {
     }
 
     async fn step(&mut self) -> StepResult {
-        let Self { host, directory, peers, followers, repaired, page_reach, compare_every, streams } = self;
+        let Self { host, directory, peers, followers, repaired, bounds, compare_every, streams } = self;
         let RunningStreams { running, known, seen, open } = streams;
         let (led, region) = (host.led(), host.region());
         // Also to a region that is only admitted, so that no request waits for connections when it joins.
@@ -169,7 +172,7 @@ impl Controller for Replication {
                         directory: directory.clone(),
                         peers: peers.clone(),
                         followers: followers.clone(),
-                        page_reach: *page_reach,
+                        bounds: *bounds,
                         stream: host.env().random.next_u64(),
                         compare_every: *compare_every,
                         leader: None,

@@ -87,6 +87,12 @@ impl Default for StreamBounds {
 }
 
 impl StreamBounds {
+    /// While a follower has so many bytes on their way into its log, further batches wait. Its window is sized for the WAN: in the
+    /// shard's queue, all of it would stand before the requests of that region's own users.
+    pub(super) fn logging_bytes_max(&self) -> usize {
+        self.batch.bytes_max as usize / 2
+    }
+
     fn is_very_large(&self, record: &Record) -> bool {
         record.body_bytes() > 2 * self.part_bytes as u64
     }

@@ -235,6 +235,12 @@ impl World {
         self.disks.insert(number, SimulatedDisk::new(self.seed * 1000 + number));
     }
 
+    pub(crate) fn delay_syncs(&self, delay: Duration) {
+        for disk in self.disks.values() {
+            disk.set_sync_delay(Some(Arc::new(move |_| Box::pin(tokio::time::sleep(delay)))));
+        }
+    }
+
     pub(crate) fn node(&self, number: u64) -> &RegionNode {
         &self.running[&number].node
     }
