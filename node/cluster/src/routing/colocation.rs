@@ -1,7 +1,7 @@
 //! Moves the keys of one command to one region, so that one log entry can apply it atomically.
 //!
 //! They move to the client's region if it has one of them, so data follows its user. A key that is being written cannot move, so the
-//! others move to it: a shared index stays where it is.
+//! others move to it: a shared index stays where it is. A lock also goes to a session whose move would wait for a backlog.
 
 use super::{Deadline, ForwardScope, SessionRouter, not_proposed, waits::WaitReason};
 use crate::{backend::only, shards::Shard};
@@ -43,8 +43,11 @@ impl SessionRouter {
             *at != self.here
                 && self.shard_leases(held).contention.lock().has_rival(key, self.here, self.leases.now_ms())
         };
-        let own = primaries.values().find(|region| **region == self.here).filter(|_| !primaries.iter().any(is_taken));
-        let mut to = own.or(primaries.values().min()).copied().unwrap_or(self.here);
+        let is_lock = |key: &Key| held.group.machine().record(key).is_some_and(|record| record.is_brief());
+        let slow = slow_region(&primaries, is_lock, |key, at| self.leaves_slowly(held, key, at));
+        let own = primaries.values().copied().find(|region| *region == self.here);
+        let preferred = slow.or(own).filter(|_| !primaries.iter().any(is_taken));
+        let mut to = preferred.or(primaries.values().min().copied()).unwrap_or(self.here);
         // The region of a session that cannot leave its area.
         let mut pinned = None;
         let (last_start, mut is_first) = (deadline.before(timing::MOVE), true);
@@ -84,6 +87,15 @@ impl SessionRouter {
                 sleep(RETRY_PAUSE).await;
             }
         }
+    }
+
+    /// Whether another region answers, but its stream is behind. A region with a backlog of its own never says so, or two would swap keys.
+    fn leaves_slowly(&self, held: &Shard, key: &Key, region: RegionId) -> bool {
+        let lag_max = timing::HICCUP + self.round_trip();
+        region != self.here
+            && held.updated_staleness().is_some_and(|copies| copies.is_silent(region, key.slot(), lag_max))
+            && self.regions.unanswered_for(region).is_zero()
+            && !held.geo_acks.has_backlog()
     }
 
     /// Moves a session or its tombstone, and waits until it has arrived.
@@ -152,5 +164,30 @@ impl SessionRouter {
             .filter(|_| region != self.here)
             .inspect(|copies| copies.note_remote_session(key, region));
         Ok(Moved::To(region, version))
+    }
+}
+
+/// The region of a key that leaves slowly, if only locks have to go there. Other keys would take their saves behind its backlog, where
+/// the loss of that region costs more of them.
+fn slow_region(
+    primaries: &Primaries,
+    is_lock: impl Fn(&Key) -> bool,
+    leaves_slowly: impl Fn(&Key, RegionId) -> bool,
+) -> Option<RegionId> {
+    let (_, slow) = primaries.iter().find(|(key, at)| leaves_slowly(key, **at))?;
+    primaries.iter().all(|(key, at)| at == slow || is_lock(key)).then_some(*slow)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::key;
+
+    #[test]
+    fn a_lock_goes_to_a_region_with_a_backlog_but_a_session_does_not() {
+        let (session, lock) = (key(0), key(1));
+        let primaries = Primaries::from([(session, RegionId(0)), (lock.clone(), RegionId(1))]);
+        let to = |slow| slow_region(&primaries, |key| *key == lock, |_, at| at == RegionId(slow));
+        assert_eq!([0, 1, 2].map(to), [Some(RegionId(0)), None, None]);
     }
 }

@@ -24,9 +24,6 @@ const TRIES_MAX: u32 = 5;
 /// answered.
 const TRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// How long the end of a backlog may stay in the buffers of a slow link.
-const BACKLOG_DRAINS_WITHIN: Duration = Duration::from_secs(10);
-
 impl SessionRouter {
     /// Counts a use of a session, if this is its home region and its namespace lets sessions follow their users.
     /// Moves the session if that is due.
@@ -51,8 +48,7 @@ impl SessionRouter {
             return;
         };
         // The session would be unavailable until its move had crossed the link.
-        let has_backlog = held.geo_acks.backlog_seen.lock().is_some_and(|at| at.elapsed() < BACKLOG_DRAINS_WITHIN);
-        if !has_backlog
+        if !held.geo_acks.has_backlog()
             && self.takes_in(to, key)
             && let Ok(room) = self.departures.clone().try_acquire_owned()
         {

@@ -31,6 +31,9 @@ const LEADER_CHECK_EVERY: Duration = Duration::from_millis(100);
 /// Of how many streams that have ended the last position is kept.
 const ENDED_STREAMS_MAX: usize = 32;
 
+/// How long the end of a backlog may stay in the buffers of a slow link.
+const BACKLOG_DRAINS_WITHIN: Duration = Duration::from_secs(10);
+
 /// A stream to another region: the node that follows, and the stream's number there.
 pub type StreamId = (NodeId, u64);
 
@@ -115,6 +118,11 @@ impl Drop for PendingWrite {
 }
 
 impl GeoAcks {
+    /// Whether what this shard logs now may wait for a link.
+    pub(crate) fn has_backlog(&self) -> bool {
+        self.backlog_seen.lock().is_some_and(|at| at.elapsed() < BACKLOG_DRAINS_WITHIN)
+    }
+
     /// Announces a write that is about to be proposed.
     pub(crate) fn begin(self: &Arc<Self>) -> PendingWrite {
         self.under_way.fetch_add(1, Ordering::Relaxed);
