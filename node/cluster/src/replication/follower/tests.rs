@@ -9,15 +9,22 @@ use crate::{
     tests::{World, key, set},
 };
 use sojourn_consensus::peers::{Rpc, RpcOptions, simulated::SimulatedNetwork};
-use sojourn_core::{Body, Fields, Incarnation, Kind, Life, ShardId, Version, change_feed::FeedId, ids::NEVER};
+use sojourn_core::{
+    Body, Fields, Incarnation, Kind, Life, ShardId, Version,
+    change_feed::{FeedBounds, FeedId},
+    ids::NEVER,
+};
 use sojourn_proto::wire::{FORMAT_VERSION, encode};
 use sojourn_storage::env::spawn;
 use tokio::time::sleep;
 
 const SOURCE: Source = Source { region: RegionId(1), shard: ShardId(0) };
 
-/// Of 128 KiB each, so they fill the window.
 const BATCHES: u64 = 32;
+
+/// Each batch has one session, and two are logged at a time. The segments of the tests' log are small.
+const SESSION_BYTES: usize = 4 << 10;
+const BATCH: FeedBounds = FeedBounds { entries_max: 1, bytes_max: 4 * SESSION_BYTES as u64 };
 
 fn cursor(index: u64) -> FeedCursor {
     FeedCursor { feed: FeedId(7), index }
@@ -44,7 +51,7 @@ fn session() -> Record {
         absolute_deadline: NEVER,
         ban: None,
         owner: None,
-        body: Body::Hot(Fields::value(vec![1; 128 << 10].into())),
+        body: Body::Hot(Fields::value(vec![1; SESSION_BYTES].into())),
     }
 }
 
@@ -65,7 +72,7 @@ async fn follower(world: &World) -> Follower {
         host,
         repaired: Arc::default(),
         followers: Arc::default(),
-        bounds: StreamBounds::default(),
+        bounds: StreamBounds { batch: BATCH, ..StreamBounds::default() },
         stream: 1,
         compare_every: Duration::from_hours(1),
         leader: None,
@@ -130,7 +137,8 @@ async fn a_local_write_does_not_wait_for_a_whole_backlog() {
     let outcomes = world.node(1).store.write(vec![set(0, 1)]).await;
     assert!(outcomes[0].is_ok(), "{outcomes:?}");
     assert!(logged_batches(&led) <= 4, "it has waited for {} batches", logged_batches(&led));
-    assert!(matches!(stream.await, Ok(Ended::Silent)));
+    let ended = stream.await.expect("no panic");
+    assert!(matches!(ended, Ended::Silent), "{ended}");
     assert_eq!(logged_batches(&led), BATCHES);
 }
 
