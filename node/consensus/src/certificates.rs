@@ -23,7 +23,7 @@ use rustls::{
         danger::{HandshakeSignatureValid, ServerCertVerifier},
         verify_server_name,
     },
-    crypto::{CryptoProvider, ring},
+    crypto::{CryptoProvider, aws_lc_rs, ring},
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject},
     server::{
         ParsedCertificate, WebPkiClientVerifier,
@@ -292,7 +292,10 @@ fn strange(key: &'static str, file: &Path, what: &'static str) -> BadFiles {
     reason = "ring has no post-quantum key exchange, but sessions are encrypted with it too, and it builds quickly"
 )]
 pub fn crypto_provider() -> CryptoProvider {
-    ring::default_provider()
+    // A rustls server picks P-384 whenever it is offered, and aws-lc computes that in a third of ring's time. After a partition all
+    // connections are opened at once, and requests wait for that.
+    let kx_groups = vec![aws_lc_rs::kx_group::SECP384R1, ring::kx_group::X25519, ring::kx_group::SECP256R1];
+    CryptoProvider { kx_groups, ..ring::default_provider() }
 }
 
 #[cfg(test)]

@@ -56,6 +56,17 @@ async fn a_new_certificate_is_read_without_a_restart_and_a_bad_one_is_not_used()
     }
 }
 
+/// It would need one if the caller's first group were not the one that rustls prefers as a server.
+#[tokio::test]
+async fn a_handshake_between_nodes_needs_no_second_hello() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let files = Authority::draw().certify(directory.path(), &Says::default());
+    let node = Certificates::open(&RealEnv::current(), &files).expect("good files");
+    let ((near, far), acceptor, connector) = (tokio::io::duplex(16 << 10), node.acceptor(), node.connector());
+    let (called, _calling) = tokio::join!(acceptor.accept(far), connector.connect(node_name(), near));
+    assert_eq!(called.expect("accepted").get_ref().1.handshake_kind(), Some(rustls::HandshakeKind::Full));
+}
+
 /// An authority may also certify applications: those are no nodes.
 #[tokio::test]
 async fn a_caller_whose_certificate_is_for_another_name_is_refused() {
