@@ -23,7 +23,7 @@ const SOURCE: Source = Source { region: RegionId(1), shard: ShardId(0) };
 const BATCHES: u64 = 32;
 
 /// Each batch has one session, and two are logged at a time. The segments of the tests' log are small.
-const SESSION_BYTES: usize = 4 << 10;
+const SESSION_BYTES: usize = 1 << 10;
 const BATCH: FeedBounds = FeedBounds { entries_max: 1, bytes_max: 4 * SESSION_BYTES as u64 };
 
 fn cursor(index: u64) -> FeedCursor {
