@@ -7,7 +7,8 @@ use sojourn_test_kit::{
 use std::{
     io::{BufRead, BufReader, Write},
     net::TcpStream,
-    thread::scope,
+    thread::{scope, sleep},
+    time::Duration,
 };
 
 /// The Redis port of each region's node.
@@ -166,6 +167,8 @@ fn a_partitioned_region_confirms_no_logout_and_blocks_no_login_elsewhere() {
 fn later_commands_start_while_one_waits() {
     // Two regions never fail over by themselves, so a shared connection does not give up early.
     let world = &crate::spec("na,eu", 1).dev();
+    // A slow start counts as a process pause. For so long after one, a connection starts nothing beside a command that waits.
+    sleep(Duration::from_secs(2));
     assert_eq!(world.served_at(EU, "SET cart 1"), "+OK");
     assert_eq!(world.served_at(NA, "SET own 0"), "+OK");
     world.wait_for_count(NA, 2);
