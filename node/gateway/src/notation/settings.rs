@@ -59,7 +59,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "foreign_absolute_timeout",
         value: "DURATION",
-        help: "Maximum lifetime of a session with a client-supplied id, from its last write",
+        help: "Maximum lifetime of a session with a client-supplied id, from its last write or extension",
         form: DURATION,
         show: |policy| show_duration(policy.foreign_absolute_ms),
         set: |policy, text| put(&mut policy.foreign_absolute_ms, parse_duration(text).filter(|ms| *ms > 0)),
