@@ -45,6 +45,11 @@ const COPIES_MAX: u32 = 4;
 /// How often the shards are asked how far a few slots are: many more times than a move takes.
 const LOOKS_MAX: u32 = 64;
 
+/// The pause after each batch of slots, in round trips between regions. After a batch both shards recall all key leases, which also
+/// voids the reservations that any region is waiting for. Creating a key takes that recall and a new reservation, each of which may
+/// wait for an earlier one. Without the pause, `SET NX` could wait until all slots have moved.
+const ROUND_TRIPS_BETWEEN_BATCHES: u32 = 4;
+
 /// Why a move is left for the next round.
 #[derive(Debug, thiserror::Error)]
 enum Postponed {
@@ -131,6 +136,9 @@ impl SlotMigration {
         };
         if let Some(next) = carrier.run().await? {
             self.at_once = next;
+        }
+        if let Some(router) = self.host.router.get() {
+            tokio::time::sleep(ROUND_TRIPS_BETWEEN_BATCHES * router.round_trip()).await;
         }
         Ok(true)
     }

@@ -169,8 +169,8 @@ impl SessionRouter {
     }
 
     /// The usual round trip to the farthest region.
-    fn round_trip(&self) -> Duration {
-        self.regions.client().map_or(Duration::ZERO, |client| client.directory.health.timing().round_trip)
+    pub(crate) fn round_trip(&self) -> Duration {
+        self.regions.round_trip()
     }
 
     fn has_passed(&self, deadline: Deadline) -> bool {

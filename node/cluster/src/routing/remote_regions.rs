@@ -101,6 +101,11 @@ pub trait RemoteRegions: Send + Sync + 'static {
         Duration::ZERO
     }
 
+    /// The usual round trip to the farthest region.
+    fn round_trip(&self) -> Duration {
+        Duration::ZERO
+    }
+
     /// All other regions.
     fn regions(&self) -> Vec<RegionId>;
 }
@@ -174,6 +179,10 @@ impl RemoteRegions for RegionClient {
 
     fn unanswered_for(&self, region: RegionId) -> Duration {
         self.directory.health.unanswered_for(region)
+    }
+
+    fn round_trip(&self) -> Duration {
+        self.directory.health.timing().round_trip
     }
 
     fn regions(&self) -> Vec<RegionId> {

@@ -13,6 +13,7 @@ use sojourn_core::{
     policy::Consistency,
     region::RegionCommand,
     residency::Residency,
+    slot_move::SLOTS_TOGETHER_MAX,
 };
 use std::collections::BTreeSet;
 use tokio::sync::Notify;
@@ -30,6 +31,15 @@ impl RemoteRegions for Distant {
             tokio::time::sleep(ROUND_TRIP).await;
             Ok(Answer::Leased { view: None, token: None, rivals: [].into() })
         })
+    }
+    fn recall(&self, _: RegionId, _: Option<Key>) -> Asked<()> {
+        Box::pin(async {
+            tokio::time::sleep(ROUND_TRIP).await;
+            Ok(())
+        })
+    }
+    fn round_trip(&self) -> Duration {
+        ROUND_TRIP
     }
     fn regions(&self) -> Vec<RegionId> {
         vec![RegionId(1)]
@@ -70,6 +80,30 @@ async fn writes_look_up_each_unknown_id_once_and_all_in_one_round() {
     assert_eq!(outcomes, Vec::from_iter(counts.into_iter().map(|count| Ok(Outcome::Count(count)))));
     assert!(began.elapsed() < 2 * ROUND_TRIP, "{:?}", began.elapsed());
     assert_eq!(distant.0.load(Ordering::Relaxed), 20);
+}
+
+#[tokio::test(start_paused = true)]
+async fn keys_are_created_between_the_batches_of_a_long_slot_move() {
+    let world = World::founded(83, 1).await;
+    let (node, policy) = (world.node(1), Policy { consistency: Consistency::Strong, ..Policy::default() });
+    let change = RegionCommand::SetNamespace { name: "default".to_owned(), policy };
+    node.store.change_region(change).await.expect("changed");
+    world.connect(Arc::new(Distant::default()));
+    node.operator.spread_slots(1).await.expect("wanted");
+    assert!(!world.rests());
+    // That shard takes part in every batch.
+    let slots = node.store.region().slots.clone();
+    let ids = (0..).filter(|id| slots.shard(key(*id).slot()) == ShardId(0));
+    let moved = || node.store.region().slots.count(ShardId(0)) as usize;
+    for id in ids.take_while(|_| !world.rests()) {
+        let (value, condition) = (Default::default(), Condition::IfAbsent);
+        let op = Op::Set { value, expiry: Expiry::Never, condition, get: false, owner: None };
+        let (began, moved_before) = (Instant::now(), moved());
+        assert_eq!(node.store.write(vec![Command { op, ..set(id, 0) }]).await, [Ok(Outcome::Done)]);
+        let (took, passed) = (began.elapsed(), moved() - moved_before);
+        assert!(passed <= 2 * SLOTS_TOGETHER_MAX, "key {id} has waited for {passed} slots");
+        assert!((ROUND_TRIP..6 * ROUND_TRIP).contains(&took), "key {id} took {took:?}");
+    }
 }
 
 /// A region of another area, which creates the session while its answer to the first lookup is in transit.
