@@ -12,7 +12,7 @@ use sojourn_gateway::notation::{parse_size, show_size};
 /// The arguments of `rebalance`.
 #[derive(Debug, Args)]
 pub struct RebalanceArgs {
-    /// Pause replica moves for rebalancing and draining; moves in progress complete
+    /// Pause moves of replicas and slots, also for draining; a replica or batch of slots in progress completes
     #[arg(long, conflicts_with = "resume")]
     pause: bool,
     /// Resume replica moves
