@@ -128,3 +128,23 @@ fn regions_that_there_are_not_are_refused(world: &Cluster) {
     let arguments = ["dev", "--wan-delay", "na-moon=80ms", "--data-dir"];
     said(crate::sojourn().args(arguments).arg(elsewhere.path())).reports(1, &["no region moon"]);
 }
+
+#[test]
+fn a_released_lock_is_taken_from_another_region_without_waiting_for_a_backlog() {
+    const BULK: usize = 200;
+    let world = crate::spec("na,eu", 1).dev();
+    assert_eq!(world.served_at(NA, "SET first 1"), "+OK");
+    world.wait_for_count(EU, 1);
+    world.dev(&["wan", "set", "na-eu", "--limit", "100KiB"]).done();
+    for number in 0..BULK {
+        // Compression halves it, so all take the link 40 s.
+        let value = String::from_iter((0..2_500).map(|_| format!("{:016x}", rand::random::<u64>())));
+        assert_eq!(world.answer_at(NA, &format!("SET bulk:{number} {value}")), "+OK");
+    }
+    assert_eq!(world.answer_at(NA, "SET lock na NX EX 60"), "+OK");
+    assert_eq!(world.answer_at(NA, "DEL lock"), ":1");
+    assert_eq!(world.answer_at(EU, "SET lock eu NX EX 60"), "+OK");
+    assert_eq!(world.answer_at(NA, "GET lock"), "eu");
+    let replicated: usize = world.answer_at(EU, "DBSIZE")[1..].parse().expect("a count");
+    assert!(replicated < BULK, "the backlog has drained");
+}

@@ -1,8 +1,8 @@
 //! Gives an id that is used again its home in the client's region. The primary of its tombstone moves that there instead of applying
 //! the forwarded write, and the sender then applies it itself.
 //!
-//! If the tombstone cannot move at the moment, or other regions use the key too, the session is created where it is, unless
-//! residency forbids that. A late save is refused where it is.
+//! If the tombstone cannot move at the moment or would wait behind a backlog, or other regions use the key too, the session is created
+//! where it is, unless residency forbids that. A late save is refused where it is.
 
 use super::ShardLeader;
 use crate::{
@@ -34,9 +34,9 @@ pub(super) fn reused_ids(
 ) -> Option<(RegionId, BTreeSet<Key>)> {
     let (caller, now, sessions) = (scope.caller()?, held.proposer.lead().ok()?, held.group.machine());
     batch.keys().iter().find(|key| sessions.record(key).is_some_and(|record| !record.is_live(now)))?;
+    let may_stay = |key: &Key| sessions.residency().allows(caller, key.namespace(), router.here);
     let is_shared = |key: &Key| {
-        sessions.residency().allows(caller, key.namespace(), router.here)
-            && router.shard_leases(held).contention.lock().has_rival(key, caller, router.leases.now_ms())
+        may_stay(key) && router.shard_leases(held).contention.lock().has_rival(key, caller, router.leases.now_ms())
     };
     let all = batch.commands();
     let in_time = all.iter().filter(|command| !sessions.audit(|state| state.has_late_save(command)));
@@ -44,6 +44,8 @@ pub(super) fn reused_ids(
     let mut reused: BTreeSet<Key> =
         sessions.audit(|state| commands.iter().flat_map(|command| state.reused_ids(command, now)).cloned().collect());
     reused.retain(|key| router.moves_keys(key) && router.acting(caller, key) == Some(caller));
+    // No region can serve an id while its tombstone is in transit.
+    reused.retain(|key| !(held.geo_acks.has_backlog() && may_stay(key)));
     (!reused.is_empty()).then_some((caller, reused))
 }
 
