@@ -102,12 +102,6 @@ struct Run<'a> {
     report: Report,
 }
 
-struct Repeat {
-    number: usize,
-    drill: Drill,
-    sizes: Sizes,
-}
-
 impl Run<'_> {
     /// The first binary runs rounds until the time is up. The others repeat its drills.
     async fn play(&mut self, stages: impl Iterator<Item = Stage<'_>>, seed: u64) -> anyhow::Result<()> {
@@ -130,31 +124,29 @@ impl Run<'_> {
 
     /// Runs the drills, which are numbered from `first`. Inconclusive ones are repeated at the end, where they can share clusters.
     async fn round(&mut self, stage: &mut Stage<'_>, binary: usize, first: usize, drills: &[Drill]) {
-        let (sizes, mut repeats) = (self.args.sizes(), Vec::new());
-        stage.resize(sizes);
-        for (number, drill) in (first..).zip(drills) {
-            let mut entry = self.drill(stage, binary, number, drill).await;
-            if matches!(entry.verdict, Verdict::Inconclusive(_))
-                && let Some((drill, sizes)) = drill.with_fewer_nodes(self.abilities, sizes, self.args.witness)
-            {
-                entry.is_superseded = true;
-                repeats.push(Repeat { number, drill, sizes });
+        let mut queue = Vec::from_iter((first..).zip(drills).map(|(at, drill)| (self.args.sizes(), at, drill.clone())));
+        while !queue.is_empty() {
+            for (sizes, number, drill) in std::mem::take(&mut queue) {
+                stage.resize(sizes);
+                let mut entry = self.drill(stage, binary, number, &drill).await;
+                if matches!(entry.verdict, Verdict::Inconclusive(_))
+                    && let Some((drill, sizes)) = drill.lighter(self.abilities, sizes, self.args.witness)
+                {
+                    entry.is_superseded = true;
+                    queue.push((sizes, number, drill));
+                }
+                self.report.entries.push(entry);
             }
-            self.report.entries.push(entry);
-        }
-        repeats.sort_by_key(|repeat| repeat.sizes);
-        for Repeat { number, drill, sizes } in repeats {
-            stage.resize(sizes);
-            let entry = self.drill(stage, binary, number, &drill).await;
-            self.report.entries.push(entry);
+            queue.sort_by_key(|(sizes, ..)| *sizes);
         }
     }
 
     async fn drill(&self, stage: &mut Stage<'_>, binary: usize, number: usize, drill: &Drill) -> Entry {
         let (began, binary) = (Instant::now(), self.report.binaries[binary].clone());
         let fewer_nodes = Some(stage.network.sizes()).filter(|sizes| *sizes != self.args.sizes());
-        let directory = format!("{number}-{}{}", drill.name, if fewer_nodes.is_some() { "-repeat" } else { "" });
-        let logs = self.args.logs.as_ref().map(|logs| logs.join(&binary).join(directory));
+        let (row, text, has_few_users) = (drill.name.clone(), drill.text.clone(), drill.has_few_users);
+        let repeats = "-repeat".repeat(usize::from(fewer_nodes.is_some()) + usize::from(has_few_users));
+        let logs = self.args.logs.as_ref().map(|logs| logs.join(&binary).join(format!("{number}-{row}{repeats}")));
         let (verdict, judgement, machine) = match drill.lacks(self.abilities) {
             Some(need) => (Verdict::Skipped(need), None, None),
             None => match stage.run(drill, logs.as_deref()).await {
@@ -165,8 +157,9 @@ impl Run<'_> {
                 Err(error) => (Verdict::Error(format!("{error:#}")), None, None),
             },
         };
-        let (row, text) = (drill.name.clone(), drill.text.clone());
-        let entry = Entry { number, row, text, binary, verdict, judgement, machine, fewer_nodes, is_superseded: false };
+        let is_superseded = false;
+        let entry =
+            Entry { number, row, text, binary, verdict, judgement, machine, fewer_nodes, has_few_users, is_superseded };
         tell(&format!("{:3} s {entry}", began.elapsed().as_secs()));
         entry
     }

@@ -20,6 +20,8 @@ pub struct Drill {
     pub target: Target,
     pub contract: Contract,
     pub is_grown: bool,
+    /// Whether it has only a fifth of the run's users and pages.
+    pub has_few_users: bool,
     pub apps: &'static [App],
     /// For the users' arrivals.
     pub seed: u64,
@@ -43,6 +45,7 @@ impl Drill {
             target: row.target,
             contract: row.contract,
             is_grown: row.is_grown,
+            has_few_users: false,
             apps: row.apps,
             seed: random.random(),
         }
@@ -60,8 +63,8 @@ impl Drill {
             format!("{fault:?} at {} (towards {}) from {after:.1} s for {length:.1} s", at.host, REGIONS[at.other])
         });
         let (name, text) = (format!("random-{number}"), Vec::from_iter(texts).join(", and "));
-        let (target, contract) = (Target::Drawn, Contract::SAFETY);
-        Self { name, text, steps, target, contract, is_grown: false, apps: App::MIX, seed: random.random() }
+        let (target, contract, seed) = (Target::Drawn, Contract::SAFETY, random.random());
+        Self { name, text, steps, target, contract, is_grown: false, has_few_users: false, apps: App::MIX, seed }
     }
 
     /// The drill at each of two regions and, if it hits a whole site, at their witness. No user may notice that.
@@ -91,8 +94,8 @@ impl Drill {
         }
     }
 
-    /// The same drill on the smallest cluster that can show its fault, if that is smaller than the run's.
-    pub fn with_fewer_nodes(&self, abilities: Abilities, sizes: Sizes, has_witness: bool) -> Option<(Self, Sizes)> {
+    /// The same drill for a machine that starved: on the smallest cluster that can show its fault or, if it ran on that, with few users.
+    pub fn lighter(&self, abilities: Abilities, sizes: Sizes, has_witness: bool) -> Option<(Self, Sizes)> {
         let mut drill = self.clone();
         let fewer = if self.lacks(Abilities { nodes: 1, ..abilities }).is_none() {
             drill.steps.iter_mut().for_each(|step| step.at.host.node = 0);
@@ -104,7 +107,8 @@ impl Drill {
             // It needs the nodes of the other regions too.
             sizes
         };
-        (fewer != sizes).then_some((drill, fewer))
+        drill.has_few_users = fewer == sizes;
+        (!self.has_few_users).then_some((drill, fewer))
     }
 
     pub fn has(&self, fault: Fault) -> bool {
@@ -159,18 +163,20 @@ mod tests {
     }
 
     #[test]
-    fn a_repeat_keeps_only_the_nodes_that_its_fault_needs() {
+    fn repeats_drop_the_nodes_that_the_fault_does_not_need_and_then_users() {
         let all = Abilities { nodes: 3, real_tcp: true, dns: true, mounts: true, strace: true, old_release: true };
-        let fewer = |name: &str, first, others| {
+        let repeats = |name: &str, first, others| {
             let row = crate::faults::rows::all().find(|row| row.name == name).unwrap();
-            let drill = Drill::of(row, first, &mut StdRng::seed_from_u64(1));
-            let (drill, sizes) = drill.with_fewer_nodes(all, Sizes { first, others }, false)?;
-            let host = drill.steps[0].at.host;
-            assert!(host.node < if host.region == 0 { sizes.first } else { sizes.others });
-            Some([sizes.first, sizes.others])
+            let start = (Drill::of(row, first, &mut StdRng::seed_from_u64(1)), Sizes { first, others });
+            let attempts = std::iter::successors(Some(start), |(drill, sizes)| drill.lighter(all, *sizes, false));
+            Vec::from_iter(attempts.skip(1).take(3).map(|(drill, sizes)| {
+                let host = drill.steps[0].at.host;
+                assert!(host.node < if host.region == 0 { sizes.first } else { sizes.others });
+                (sizes.first, sizes.others, drill.has_few_users)
+            }))
         };
-        assert_eq!([fewer("cut-5s", 3, 3), fewer("cut-5s", 1, 1)], [Some([1, 1]), None]);
-        assert_eq!([fewer("zone", 3, 3), fewer("zone", 9, 1)], [Some([3, 1]), None]);
-        assert_eq!([fewer("upgrade", 3, 3), fewer("control-leader", 3, 3)], [None, None]);
+        assert_eq!(repeats("cut-5s", 3, 3), [(1, 1, false), (1, 1, true)]);
+        assert_eq!(repeats("zone", 3, 3), [(3, 1, false), (3, 1, true)]);
+        assert_eq!([repeats("upgrade", 3, 3), repeats("control-leader", 3, 3)], [[(3, 3, true)]; 2]);
     }
 }

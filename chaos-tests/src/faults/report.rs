@@ -32,9 +32,10 @@ pub struct Entry {
     pub verdict: Verdict,
     pub judgement: Option<Judgement>,
     pub machine: Option<Machine>,
-    /// The cluster's sizes, if this repeats an inconclusive drill.
+    /// The cluster's sizes, if they are smaller than the run's.
     pub fewer_nodes: Option<Sizes>,
-    /// Whether such a repeat decides instead.
+    pub has_few_users: bool,
+    /// Whether it was inconclusive, and a repeat with fewer nodes or users decides instead.
     pub is_superseded: bool,
 }
 
@@ -151,10 +152,8 @@ impl fmt::Display for Report {
 
 impl Entry {
     fn name(&self) -> String {
-        match self.fewer_nodes {
-            Some(Sizes { first, others }) => format!("{}, {first}+{others}+{others} nodes", self.row),
-            None => self.row.clone(),
-        }
+        let nodes = self.fewer_nodes.map(|Sizes { first, others }| format!(", {first}+{others}+{others} nodes"));
+        format!("{}{}{}", self.row, nodes.unwrap_or_default(), if self.has_few_users { ", few users" } else { "" })
     }
 
     fn cells(&self) -> Vec<String> {

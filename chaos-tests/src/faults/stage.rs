@@ -107,7 +107,8 @@ impl Stage<'_> {
             wait_until_healthy(cluster, &operator).await?;
         }
 
-        let users = Arc::new(Users::new(balancer.clone(), recorder.clone(), wording, drill.apps, self.rate));
+        let rate = if drill.has_few_users { self.rate.div_ceil(5) } else { self.rate };
+        let users = Arc::new(Users::new(balancer.clone(), recorder.clone(), wording, drill.apps, rate));
         users.populate(host.region, drill.contract.served_within_s.map_or(Duration::ZERO, |_| length)).await?;
         record_epochs(&operator, Host { region: 0, node: 0 }, &recorder).await?;
         let _watchers = watch(&operator, &balancer, &recorder);
@@ -127,8 +128,8 @@ impl Stage<'_> {
         users.stop();
         visits.join_all().await;
         let mut machine = meter.read();
-        // Busy cores are then the fault itself. What counts is whether the machine had any CPU to spare for it.
-        if steps.iter().any(|step| step.fault.saturates_cpu()) {
+        // What counts is whether the machine had CPU to spare: a load takes all of it, and an outage idles those who wait for it.
+        if steps.iter().any(|step| step.fault.saturates_cpu()) || machine.busy_percent < busy_percent_before {
             machine.busy_percent = busy_percent_before;
         }
 
