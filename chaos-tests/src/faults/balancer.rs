@@ -35,12 +35,14 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 pub struct Balancer {
     operator: Operator,
     down: Mutex<BTreeSet<Host>>,
+    /// The node that an operator has taken out of rotation.
+    pub disabled: Mutex<Option<Host>>,
     idle: Mutex<BTreeMap<Host, Vec<TcpStream>>>,
 }
 
 impl Balancer {
     pub fn new(operator: Operator) -> Self {
-        Self { operator, down: Mutex::default(), idle: Mutex::default() }
+        Self { operator, down: Mutex::default(), disabled: Mutex::default(), idle: Mutex::default() }
     }
 
     /// Checks a node's health until it is cancelled.
@@ -115,7 +117,8 @@ impl Balancer {
     }
 
     fn in_rotation(&self, region: usize) -> Vec<Host> {
-        self.operator.0.hosts_of(region).filter(|host| !self.down.lock().contains(host)).collect()
+        let is_up = |host: &Host| !self.down.lock().contains(host) && *self.disabled.lock() != Some(*host);
+        self.operator.0.hosts_of(region).filter(is_up).collect()
     }
 }
 

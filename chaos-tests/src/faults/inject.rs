@@ -147,7 +147,13 @@ impl Injector<'_> {
 
     async fn upgrade(&self) -> anyhow::Result<()> {
         let hosts = self.cluster.hosts();
-        self.restart(&hosts, Duration::ZERO).await?;
+        for &host in &hosts {
+            // As the manual says, since earlier releases fail slow pages when they stop. `rolling-restart` does without.
+            *self.balancer.disabled.lock() = Some(host);
+            sleep(Duration::from_secs(3)).await;
+            self.restart(&[host], Duration::ZERO).await?;
+            *self.balancer.disabled.lock() = None;
+        }
         self.operator.insist(hosts[0], "/v1/upgrade/finalize", &json!({})).await?;
         poll(SETTLE_TIMEOUT, async || {
             for &host in &hosts {
