@@ -44,6 +44,34 @@ async fn a_leader_that_is_silent_for_a_second_stays() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn requests_through_a_node_without_a_replica_leave_a_silent_leader_after_the_election() {
+    let world = World::founded(72, 5).await;
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    let (silent, shard) = (leader(&world), world.any().store.region().slots.shard(key(7).slot()));
+    let mut nodes = (1..=5).map(|number| world.node(number));
+    let outsider = nodes.find(|node| node.host.shards.get(shard).is_none()).expect("a shard has three replicas");
+    assert_eq!(outsider.store.write_one(set(7, 0)).await, Ok(Outcome::Done));
+    for other in (1..=5).filter(|number| *number != silent) {
+        world.network.hush(NodeId(silent), NodeId(other), true);
+        world.network.hush(NodeId(other), NodeId(silent), true);
+    }
+
+    let election = async {
+        let leads = |number| world.node(number).host.shards.get(shard).is_some_and(|held| held.leads());
+        while !(1..=5).any(|number| number != silent && leads(number)) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        Instant::now()
+    };
+    let writes = (1..16).map(async |number| {
+        tokio::time::sleep(Duration::from_millis(100 * number)).await;
+        assert_eq!(outsider.store.write_one(set(7, number)).await, Ok(Outcome::Done));
+    });
+    let (elected, _) = tokio::join!(election, futures::future::join_all(writes));
+    assert!(elected.elapsed() < Duration::from_millis(400), "the last write ended {:?} later", elected.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_only_replica_of_a_shard_is_named_as_its_leader_again_after_it_has_refused_a_request() {
     let world = World::founded(78, 1).await;
     let (node, shard) = (world.node(1), world.any().store.region().slots.shard(key(7).slot()));

@@ -7,7 +7,8 @@
 
 use parking_lot::Mutex;
 use sojourn_core::{NodeId, ShardId};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
+use tokio::time::Instant;
 
 /// The leader of a shard in a term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,6 +23,8 @@ pub(crate) struct LeaderCache {
     /// The latest term that is known of each shard, and its leader; `None` if the node that was named for this term, or an earlier
     /// one, does not lead.
     heard: Mutex<BTreeMap<ShardId, (u64, Option<NodeId>)>>,
+    /// When [`Self::may_ask`] last agreed.
+    asked: Mutex<BTreeMap<ShardId, Instant>>,
 }
 
 impl LeaderCache {
@@ -43,6 +46,16 @@ impl LeaderCache {
     /// Records that a node which was taken for the leader does not lead, or does not answer.
     pub fn refute(&self, shard: ShardId, lead: KnownLeader) {
         self.note(shard, lead.term, None);
+    }
+
+    /// Lets one caller per `interval` ask for a shard's leader, so that many waiting requests do not flood its replicas.
+    pub fn may_ask(&self, shard: ShardId, now: Instant, interval: Duration) -> bool {
+        let mut asked = self.asked.lock();
+        let is_due = asked.get(&shard).is_none_or(|before| now >= *before + interval);
+        if is_due {
+            asked.insert(shard, now);
+        }
+        is_due
     }
 
     fn note(&self, shard: ShardId, term: u64, node: Option<NodeId>) {
@@ -72,6 +85,14 @@ mod tests {
         leaders.hear(SHARD, lead(4, 3));
         assert_eq!(leaders.leader(SHARD, Some(lead(3, 1))), Some(lead(5, 2)));
         assert_eq!(leaders.leader(SHARD, Some(lead(6, 1))), Some(lead(6, 1)));
+    }
+
+    #[test]
+    fn one_caller_per_interval_may_ask_for_each_shard() {
+        let (leaders, start, ms) = (LeaderCache::default(), Instant::now(), Duration::from_millis);
+        let asks = [(0, 0), (0, 99), (1, 99), (0, 100), (0, 150)];
+        let allowed = asks.map(|(shard, at)| leaders.may_ask(ShardId(shard), start + ms(at), ms(100)));
+        assert_eq!(allowed, [true, false, true, true, false]);
     }
 
     #[test]

@@ -117,9 +117,10 @@ impl LeaderWait {
             .is_err()
         {
             let unanswered_since = route.host.peers.rpc.link(lead.node).and_then(|link| link.unanswered_since);
-            *was_held |= unanswered_since.is_some_and(|since| since.elapsed() >= WAIT_MIN);
+            let is_held = unanswered_since.is_some_and(|since| since.elapsed() >= WAIT_MIN);
+            *was_held |= is_held;
             let is_replaced = |now: KnownLeader| now.term > lead.term && now.node != lead.node;
-            if !is_local && route.own_lead(self.shard).is_some_and(is_replaced) {
+            if !is_local && Box::pin(route.watch_election(self.shard, is_held)).await.is_some_and(is_replaced) {
                 return sent.elapsed().min(limit());
             }
         }

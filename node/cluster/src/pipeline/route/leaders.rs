@@ -1,6 +1,6 @@
 //! Finds the leader of a shard, and sends it calls if it is another node.
 
-use super::{ShardRouter, TRY_TIMEOUT_MAX, leader_cache::KnownLeader};
+use super::{ShardRouter, TRY_TIMEOUT_MAX, leader_cache::KnownLeader, leader_wait::LEADER_CHECK_EVERY};
 use crate::{
     backend::RETRY_PAUSE,
     controller::{Controller, Next, Schedule, StepResult},
@@ -13,7 +13,7 @@ use futures::{
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{NodeId, ShardId, placement::GroupName};
 use std::{sync::Arc, time::Duration};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 /// How long a node may take to say who leads a shard.
 const ASK_TIMEOUT: Duration = Duration::from_millis(500);
@@ -67,6 +67,18 @@ impl ShardRouter {
             Some(lead) => Some(lead),
             None => Box::pin(self.ask_for_leader(shard)).await,
         }
+    }
+
+    /// Who leads a shard by now, for a request that waits at a leader. A node without a replica hears of an election only by asking,
+    /// which one of its requests does for all while that leader `is_silent`.
+    pub(super) async fn watch_election(&self, shard: ShardId, is_silent: bool) -> Option<KnownLeader> {
+        if self.host.shards.get(shard).is_some() {
+            return self.own_lead(shard);
+        }
+        if is_silent && self.leaders.may_ask(shard, Instant::now(), LEADER_CHECK_EVERY) {
+            self.ask_for_leader(shard).await;
+        }
+        self.lead(shard)
     }
 
     async fn ask_for_leader(&self, shard: ShardId) -> Option<KnownLeader> {
