@@ -137,10 +137,8 @@ impl Connection {
     pub async fn call(&mut self, command: &[&[u8]]) -> anyhow::Result<Reply> {
         let reply = timeout(CLIENT_TIMEOUT, exchange(&mut self.stream, command)).await.ok().context("timeout")??;
         let parts = if let Reply::Array(parts) = &reply { &parts[..] } else { std::slice::from_ref(&reply) };
-        for part in parts {
-            if let Reply::ServerError(error) = part {
-                bail!(ErrorReply(said(error)));
-            }
+        if let Some(Reply::ServerError(error)) = parts.iter().find(|part| matches!(part, Reply::ServerError(_))) {
+            bail!(ErrorReply(said(error)));
         }
         Ok(reply)
     }

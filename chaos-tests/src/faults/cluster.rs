@@ -10,7 +10,7 @@ use super::{
 use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
 use parking_lot::Mutex;
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, setpriority_pgrp};
 use serde_json::json;
 use sojourn_node::config::environment_name;
 use sojourn_test_kit::{Child, Launch, run};
@@ -106,9 +106,8 @@ impl Cluster {
             let mut launch = Launch::new(host.to_string(), "setsid", self.directory.path())
                 .arguments([&self.program])
                 .arguments(["serve", "--clock", &format!("{host}.clock")]);
-            launch
-                .environment
-                .extend(self.settings(host).into_iter().map(|(key, value)| (environment_name(key), value)));
+            let settings = self.settings(host).into_iter().map(|(key, value)| (environment_name(key), value));
+            launch.environment.extend(settings);
             let child = self.network.start_on(host, launch)?;
             self.processes.lock().insert(host, child);
         }
@@ -127,6 +126,14 @@ impl Cluster {
     pub fn signal(&self, hosts: &[Host], signal: Signal) -> Result<()> {
         let mut running = hosts.iter().filter(|host| self.is_running(**host));
         running.try_for_each(|host| self.processes.lock()[host].signal(signal))
+    }
+
+    /// Gives a region's running nodes a third of the CPU weight of others. The kernel heeds one of the two settings: see sched(7).
+    pub fn lower_priority(&self, region: usize) {
+        for (_, child) in self.processes.lock().iter().filter(|(host, _)| host.region == region) {
+            let _no_autogroups = fs::write(format!("/proc/{}/autogroup", child.id()), "5");
+            let _has_exited = Pid::from_raw(child.id().cast_signed()).map(|group| setpriority_pgrp(Some(group), 5));
+        }
     }
 
     /// Sends SIGTERM, and waits for a clean exit.

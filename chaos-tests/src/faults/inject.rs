@@ -37,6 +37,10 @@ impl Injector<'_> {
         let (cluster, network, host) = (self.cluster, &self.cluster.network, at.host);
         let hosts = |nodes: Nodes| nodes.hosts(host, network.nodes);
         let (region, remote) = (REGIONS[host.region], Host { region: at.other, node: 0 });
+        if matches!(fault, Fault::Spike(_) | Fault::FullDisk(_) | Fault::Bulk(100..)) {
+            // Real regions share no CPU, so this load must not starve the others. No later drill uses the cluster.
+            cluster.lower_priority(host.region);
+        }
         match fault {
             Fault::Nothing => {}
             Fault::Impair(links, how) => network.impair(&links.paths(at, network.nodes), how, length).await?,

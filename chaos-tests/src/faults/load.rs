@@ -111,9 +111,7 @@ impl Generator<'_> {
     async fn saturate(&self, database: u8, length: Duration, batch: impl Fn() -> Batch) -> anyhow::Result<()> {
         let pipes = try_join_all((0..CONNECTIONS).map(|number| self.connect(number, database))).await?;
         let next = || (self.counts().offered < REQUESTS_MAX).then(&batch);
-        if let Ok(ended_early) = timeout(length, flood::saturate(pipes, next, |counts| self.count(counts))).await {
-            ended_early?;
-        }
+        timeout(length, flood::saturate(pipes, next, |counts| self.count(counts))).await.unwrap_or(Ok(()))?;
         ensure!(self.counts().served > 0, "none of the load was served: {:?}", self.counts());
         Ok(())
     }

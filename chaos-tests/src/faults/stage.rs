@@ -68,9 +68,7 @@ impl Stage<'_> {
         let played = timeout(DRILL_TIMEOUT, self.play(&cluster, drill, wording)).await;
         logs.map(|logs| cluster.copy_logs(logs)).transpose()?;
         let (history, machine) = played.context("the drill did not end")??;
-        if let Some(logs) = logs {
-            save(Some(&logs.join("history.json")), &serde_json::to_string(&history)?)?;
-        }
+        save(logs.map(|logs| logs.join("history.json")).as_deref(), &serde_json::to_string(&history)?)?;
         if history.unrecovered.is_none() && !drill.steps.iter().any(|step| step.fault.taints_cluster()) {
             self.cluster = Some(cluster);
         }
