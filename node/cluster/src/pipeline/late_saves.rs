@@ -105,17 +105,15 @@ impl Awaited {
     }
 }
 
-/// Tells the local replica of later sessions that reads have found. While it catches up, a waiting save would name the one that it has.
-pub(super) fn note_shown(host: &Host, queries: &[Query], answers: &[Option<Answer>]) {
-    for pair in queries.iter().zip(answers) {
-        if let (Query::Get { key, .. }, Some(Answer::Record(Some(view)))) = pair
-            && let Some(sessions) = replica(host, key)
-            && sessions
-                .audit(|state| state.home_and_version(key))
-                .is_some_and(|(_, own)| own.incarnation < view.incarnation)
-        {
-            sessions.note_shown(key, Basis::of_read(key, view));
-        }
+/// Tells the local replica if a read has found a later session. While it catches up, a waiting save would name the one that it has.
+pub(super) fn note_shown(host: &Host, query: &Query, answer: &Answer) {
+    if let (Query::Get { key, .. }, Answer::Record(Some(view))) = (query, answer)
+        && let Some(sessions) = replica(host, key)
+        && sessions
+            .audit(|state| state.home_and_version(key))
+            .is_some_and(|(_, own)| own.incarnation < view.incarnation)
+    {
+        sessions.note_shown(key, Basis::of_read(key, view));
     }
 }
 

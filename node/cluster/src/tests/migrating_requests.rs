@@ -13,9 +13,10 @@ use crate::{
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
 use sojourn_core::{
-    Incarnation, Request, Rules, Token, Version,
+    Incarnation, Request, Rules, Stamp, Token, Version, View,
     control::{ControlState, sample_world},
     key_leases::Intent,
+    late_saves::{Basis, Known},
     migration::{Migration, Moving, Phase},
     region::RegionCommand,
 };
@@ -26,7 +27,7 @@ use std::{
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
 };
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 const HERE: RegionId = RegionId(0);
 const OTHER: RegionId = RegionId(1);
@@ -99,9 +100,13 @@ async fn region_in(phase: Option<Phase>, home: RegionId) -> World {
 async fn region_beside(others: Arc<dyn RemoteRegions>, phase: Option<Phase>, home: RegionId) -> World {
     let world = World::founded(78, 1).await;
     adopt(&world, 1, phase, home).await;
+    connect(&world, others);
+    world
+}
+
+fn connect(world: &World, others: Arc<dyn RemoteRegions>) {
     let metadata = sample_world(ControlState::default(), &["r0", "r1"], None);
     world.node(1).connect_regions(others, WatchSender::new(Some(Arc::new(metadata))).subscribe());
-    world
 }
 
 async fn adopt(world: &World, epoch: u64, phase: Option<Phase>, home: RegionId) {
@@ -156,6 +161,37 @@ async fn requests_from_an_earlier_phase_find_the_sessions_of_other_regions() {
         );
         assert_eq!(read_for_other(&world, ReadPurpose::Migrating).await, Ok(own_record()), "{phase:?}");
     }
+}
+
+/// Another region that has taken over in phase 3, copied each session again, and gone on to phase 4.
+struct Successor(Incarnation);
+
+impl RemoteRegions for Successor {
+    fn read_migrating(&self, _: RegionId, _: Key, _: Projection, _: Deadline) -> Asked<Answer> {
+        let view = Some(Box::new(View { incarnation: self.0, ..View::default() }));
+        Box::pin(ready(Ok(Answer::Seen { view, token: None, age_ms: 0 })))
+    }
+    fn regions(&self) -> Vec<RegionId> {
+        vec![OTHER]
+    }
+}
+
+/// A returning region still has its own copy. A save that named it would be refused, as if its user had logged out.
+#[tokio::test(start_paused = true)]
+async fn a_save_means_the_session_that_the_mover_has_shown() {
+    let later = Incarnation { stamp: Stamp::MAX / 4, region: OTHER };
+    let world = World::founded(78, 1).await;
+    let node = world.node(1);
+    assert_eq!(node.store.write_one(set(7, 1)).await, Ok(Outcome::Done));
+    adopt(&world, 1, Some(Phase::Copied), OTHER).await;
+    connect(&world, Arc::new(Successor(later)));
+    let replica = node.host.sessions(node.store.region().slots.shard(key(7).slot())).expect("a replica");
+    let meant = || replica.known_at(Instant::now(), &key(7));
+    assert!(matches!(meant(), Known::Session(own) if own.incarnation < later.stamp), "{:?}", meant());
+
+    let found = node.store.read_one(None, Query::Get { key: key(7), projection: Projection::Whole }).await;
+    assert!(matches!(found, Ok(Answer::Record(Some(_)))), "{found:?}");
+    assert_eq!(meant(), Known::Session(Basis::since(&key(7), later.stamp)));
 }
 
 /// Another region that creates every session at some time, and counts what is written there.

@@ -7,7 +7,7 @@ mod forwarding;
 pub mod primary;
 mod relayed_outcomes;
 
-use super::{context::Context, route::ShardRouter};
+use super::{context::Context, late_saves::note_shown, route::ShardRouter};
 use crate::{
     backend::{
         Read, Results, Unavailable,
@@ -283,12 +283,14 @@ impl MigrationRouter {
     }
 
     async fn read_at_mover(&self, context: &Context, reads: Vec<Read>) -> Results<Answer> {
-        let requests = reads.into_iter().map(|read| MovingRequest::Read(Box::new(read.query))).collect();
-        let read = |answer| match answer {
-            MovingAnswer::Read(answer) => Ok(answer),
-            MovingAnswer::Written(_) => Err(Unavailable::Loading),
+        let requests = reads.iter().map(|read| MovingRequest::Read(Box::new(read.query.clone()))).collect();
+        let finish = |(read, answer): (&Read, Result<MovingAnswer, Unavailable>)| {
+            let MovingAnswer::Read(answer) = answer? else { return Err(Unavailable::Loading) };
+            // A returning region may still be in phase 3 while its successor answers from a later copy.
+            note_shown(&self.host, &read.query, &answer);
+            Ok(answer)
         };
-        self.serve_moving(context, requests).await.into_iter().map(|answer| answer.and_then(read)).collect()
+        reads.iter().zip(self.serve_moving(context, requests).await).map(finish).collect()
     }
 }
 

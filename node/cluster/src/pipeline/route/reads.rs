@@ -115,7 +115,9 @@ impl ShardRouter {
                     awaited.note_answers(&self.host, &part.context, &queries, &answers);
                     // Other answers come from this region's leader, which the replica follows closely.
                     if part.context.delay.is_some() || !is_first_pass && self.host.router.get().is_some() {
-                        note_shown(&self.host, &queries, &answers);
+                        for (query, answer) in queries.iter().zip(&answers) {
+                            answer.iter().for_each(|answer| note_shown(&self.host, query, answer));
+                        }
                     }
                     let answers = answers.into_iter().map(Some).chain(std::iter::repeat(None));
                     part.settle(
