@@ -113,7 +113,7 @@ fn an_index_is_replicated_moved_and_restored(members: u64, nodes: u16) {
     index.replicated_bytes(nodes, |index| {
         // A rename is confirmed like a logout, and a debug build may need too long to replicate this one.
         let reply = world.answer_at(na(0), &format!("RENAME {} {INDEX}", index.key));
-        assert!(reply == "+OK" || reply.starts_with("-NOREPLICAS"), "{reply}");
+        assert!(reply == "+OK" || reply.starts_with("-INDOUBT the write is durable in its own region"), "{reply}");
         index.key = INDEX;
     });
     let bytes = index

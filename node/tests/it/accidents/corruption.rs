@@ -206,6 +206,11 @@ fn random_request(user: &mut User) -> Step {
     match rand::random_range(0..10) {
         0..4 => user.send(session, Operation::Read),
         4 => user.send(session, Operation::Delete),
+        // A login reads first. A save that queues at a starting node is refused if the logout came after that node opened its port.
+        _ if user.sessions[session].is_logged_out() || user.sessions[session].is_logging_out() => {
+            user.send(session, Operation::Read)?;
+            user.save(session)
+        }
         _ => user.save(session),
     }
 }

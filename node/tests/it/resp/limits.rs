@@ -1,7 +1,7 @@
 //! Each limit that `docs/reference/redis.md` lists, at that limit and beyond it. No request is retried.
 
 use crate::wire::{Client, bulk, parts, request, shown};
-use sojourn_test_kit::cluster::Cluster;
+use sojourn_test_kit::{budget, cluster::Cluster};
 use std::{cell::Cell, net::SocketAddr, time::Duration};
 
 const ARGUMENTS_MAX: usize = 131_072;
@@ -51,6 +51,8 @@ fn commands_with_the_most_keys_are_served_by_three_regions() {
 #[tokio::test]
 #[ignore = "applies entries of 65 536 keys: run by .ci/full"]
 async fn the_largest_transactions_are_applied() {
+    // A debug build that shares its core cannot apply such an entry before the request times out.
+    let _cpu = budget::reserve_all();
     let cluster = crate::spec("na", 1).serve();
     let client = &mut Client::connect(cluster.first().resp).await;
     let keys = names("{one-shard}", PAIRS_MAX + 1);
