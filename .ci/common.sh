@@ -2,10 +2,9 @@
 # What the scripts in this directory share. They source it from the root of the repository.
 
 mkdir -p target
-step_times=$PWD/target/step-times.txt
-failed_checks=$PWD/target/failed-checks.txt
-: >"$step_times"
-: >"$failed_checks"
+# Each run has its own: one that starts later in the same checkout must not erase the failures of another.
+step_times=$(mktemp)
+failed_checks=$(mktemp)
 
 # Runs a command as a named step and prints its duration. The script ends at the first step that fails.
 step() {
@@ -24,9 +23,12 @@ check() {
 
 # Ends a run with the duration of each step, longest first. Some steps overlap.
 conclude() {
+    local failures
+    failures=$(cat "$failed_checks")
     sort -rn "$step_times"
-    if [ -s "$failed_checks" ]; then
-        cat "$failed_checks"
+    rm "$step_times" "$failed_checks"
+    if [ -n "$failures" ]; then
+        echo "$failures"
         exit 1
     fi
     echo "passed in $SECONDS s"
