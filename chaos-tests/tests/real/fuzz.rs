@@ -25,7 +25,7 @@ fn a_panic_unjustified_memory_and_an_endless_loop_are_reported() -> anyhow::Resu
 }
 
 #[test]
-#[ignore = "builds the engine: run by .ci/run"]
+#[ignore = "builds the engine: run by .ci/full"]
 fn every_target_bears_broken_input() {
     fuzz(&workspace(), "--inputs 2000").prints(0, &["| resp "]);
 }

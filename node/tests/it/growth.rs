@@ -20,6 +20,7 @@ fn until_grown(cluster: &Cluster) -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "takes minutes: run by .ci/full"]
 fn growth_outlives_its_coordinator_and_a_backup_meanwhile_is_complete() -> anyhow::Result<()> {
     let mut cluster = crate::spec("na", 3).set("region.spread", 4).serve();
     cluster.all(na(0), SESSIONS, "SET sess:{} v EX 3600", "+OK");

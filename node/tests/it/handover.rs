@@ -22,6 +22,7 @@ const SLACK: Duration = Duration::from_secs(20);
 const STILL_LEASED: Duration = Duration::from_secs(5);
 
 #[test]
+#[ignore = "nine nodes: run by .ci/full"]
 fn others_act_for_a_region_that_stops_and_it_acknowledges_nothing_stale_when_it_goes_on() {
     let world = crate::spec("na,eu,apac", 3).dev();
     write_under_leases(&world);

@@ -68,6 +68,7 @@ fn a_move_out_of_the_area_blocks_a_stream_for_good() {
 
 /// The stream of the session's new home overwrites na's record before na has logged that it was fenced.
 #[test]
+#[ignore = "large state space: run by .ci/full"]
 fn a_move_on_both_sides_of_a_partition_loses_a_write() {
     let budget = Budget { writes: 1, moves: 2, lease_expiries: 1, ..Budget::default() };
     let bounds = Bounds { atomic_duties: true, ..format_11(FailoverMode::Automatic, budget) };

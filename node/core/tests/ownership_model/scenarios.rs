@@ -123,6 +123,7 @@ fn failback_with_a_move() {
 }
 
 #[test]
+#[ignore = "large state space: run by .ci/full"]
 fn failback_with_two_moves() {
     let budget = Budget { moves: 2, failbacks: 1, ..Budget::default() };
     assert_holds(Bounds { failed_over: Some(NA), move_targets: &[EU, APAC], ..coarse(budget) });
